@@ -15,8 +15,9 @@ from swarmpy.errors import Conflict, InvalidInput, NotLeader, WrongState
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
-from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.auth.admission import RPC, admit
 from swarmpy.manager.consent import checked_risks
+from swarmpy.manager.deploy.history.records import record_command
 from swarmpy.manager.effects.preview import end_if_preview, is_preview
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.ignored_fields import warn_of_ignored_fields
@@ -330,6 +331,8 @@ class ManagerContext:
                 result = admit(tx, guarded, self.kubernetes)
                 warn_of_ignored_fields(tx, self.store.view.nodes)
                 warn_of_service_changes(tx)
+            if RPC.get():
+                record_command(tx, self.ids, self.node_id)
             if review is not None:
                 review.check(tx, reflect_native_changes(review.backend, tx))
             self.store.check(tx)

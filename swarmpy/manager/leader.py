@@ -106,6 +106,7 @@ class LeaderState:
                 controller = controller_class(self._ctx.store, self._ctx.clock, self._ctx.ids)
                 controller.kubernetes = self._ctx.kubernetes
                 controller.ask_nodes = self.storage.complete
+                controller.leader_id = self._ctx.node_id
                 if isinstance(controller, StackOutcomeController):
                     controller.restore = partial(restore, self._ctx, self.storage)
                 group.create_task(controller.run(), name=controller_class.__name__)

@@ -33,6 +33,7 @@ from swarmpy.core.storage.sharing import concurrent_writers, second_writers
 from swarmpy.core.storage.volumes.binding import concurrency, expects_copies_per_node
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.volumes import unretained_volumes, volume_finder
 from swarmpy.manager.storage.users import is_workload
 from swarmpy.pb.findings_pb2 import Finding
@@ -161,8 +162,7 @@ def _stays_with_its_database(view: View, service: Service, tasks: Sequence[Task]
     if not any(task.may_migrate and is_serving(task) for task in tasks):
         return False
     name = service.spec.name
-    revisions = view.stack_revisions.by("stack_id", service.stack_id)
-    for row in sorted(revisions, key=lambda row: -row.number):
+    for row in reversed(releases_of(view, service.stack_id)):
         if row.outcome != REVISION_OUTCOME_FAILED:
             break
         is_kept = any(one.name == name and one.kept_because for one in row.rollback.services)

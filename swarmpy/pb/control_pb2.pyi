@@ -2626,6 +2626,7 @@ class DeployStackRequest(_message.Message):
     KNOWS_STACK_VARIABLES_FIELD_NUMBER: _builtins.int
     KEEPABLE_IMAGES_FIELD_NUMBER: _builtins.int
     KEPT_IMAGES_FIELD_NUMBER: _builtins.int
+    AS_STORED_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2664,6 +2665,8 @@ class DeployStackRequest(_message.Message):
     """The client has checked, or its user has accepted, that spec lacks stored values."""
     knows_stack_variables: _builtins.bool
     """always set by SwarmPy's clients; a leader of 0.7 reads it"""
+    as_stored: _builtins.bool
+    """Deploy `revision` without the replica counts, variables and secrets that a rollback keeps."""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2733,10 +2736,11 @@ class DeployStackRequest(_message.Message):
         knows_stack_variables: _builtins.bool = ...,
         keepable_images: _abc.Iterable[_builtins.str] | None = ...,
         kept_images: _abc.Iterable[_builtins.str] | None = ...,
+        as_stored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "base_revision", b"base_revision", "inputs", b"inputs", "origin", b"origin", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "applies_variables", b"applies_variables", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "inputs", b"inputs", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "kept_images", b"kept_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision", "accept", b"accept", "applies_variables", b"applies_variables", "as_stored", b"as_stored", "backup_first", b"backup_first", "base_revision", b"base_revision", "bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "ignore_stored", b"ignore_stored", "image_digests", b"image_digests", "inputs", b"inputs", "keep_content", b"keep_content", "keepable_images", b"keepable_images", "kept_images", b"kept_images", "knows_stack_variables", b"knows_stack_variables", "origin", b"origin", "overrides_fail_on", b"overrides_fail_on", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__base_revision: _TypeAlias = _typing.Literal["base_revision"]  # noqa: Y015
     _WhichOneofArgType__base_revision: _TypeAlias = _typing.Literal["_base_revision", b"_base_revision"]  # noqa: Y015
@@ -2788,6 +2792,9 @@ class RestoreStackResponse(_message.Message):
     RESTORE_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
     OBSTACLES_FIELD_NUMBER: _builtins.int
+    BASE_REVISION_FIELD_NUMBER: _builtins.int
+    base_revision: _builtins.int
+    """the stack's newest revision"""
     @_builtins.property
     def restore(self) -> _stack_restore_pb2.StackRestore: ...
     @_builtins.property
@@ -2804,10 +2811,11 @@ class RestoreStackResponse(_message.Message):
         restore: _stack_restore_pb2.StackRestore | None = ...,
         changes: _abc.Iterable[Global___StackChange] | None = ...,
         obstacles: _abc.Iterable[_builtins.str] | None = ...,
+        base_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "obstacles", b"obstacles", "restore", b"restore"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_revision", b"base_revision", "changes", b"changes", "obstacles", b"obstacles", "restore", b"restore"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3103,18 +3111,22 @@ class ListStackRevisionsRequest(_message.Message):
 
     STACK_FIELD_NUMBER: _builtins.int
     HIDE_STORED_FIELD_NUMBER: _builtins.int
+    WITH_RECORDS_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     hide_stored: _builtins.bool
     """mask the values of stored variables, also if the caller may read them"""
+    with_records: _builtins.bool
+    """also list the revisions that are no releases"""
     def __init__(
         self,
         *,
         stack: _builtins.str = ...,
         hide_stored: _builtins.bool = ...,
+        with_records: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hide_stored", b"hide_stored", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hide_stored", b"hide_stored", "stack", b"stack", "with_records", b"with_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3132,7 +3144,7 @@ class ListStackRevisionsResponse(_message.Message):
 
     @_builtins.property
     def report(self) -> _deployment_report_pb2.DeploymentReport:
-        """set if the newest one has failed"""
+        """set if the newest release has failed"""
 
     def __init__(
         self,

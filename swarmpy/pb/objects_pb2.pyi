@@ -160,6 +160,10 @@ class _RevisionOutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Revis
     """a service's update was paused or rolled back, or never became ready"""
     REVISION_OUTCOME_SUPERSEDED: _RevisionOutcome.ValueType  # 4
     """replaced by the next revision before its rollout ended"""
+    REVISION_OUTCOME_RECORDED: _RevisionOutcome.ValueType  # 5
+    """Only for a stack: the revision is no release, so it is not judged. It says what a command or an
+    automatic rollback has left.
+    """
 
 class RevisionOutcome(_RevisionOutcome, metaclass=_RevisionOutcomeEnumTypeWrapper):
     """How the rollout of a revision of a stack or a service ended."""
@@ -172,7 +176,45 @@ REVISION_OUTCOME_FAILED: RevisionOutcome.ValueType  # 3
 """a service's update was paused or rolled back, or never became ready"""
 REVISION_OUTCOME_SUPERSEDED: RevisionOutcome.ValueType  # 4
 """replaced by the next revision before its rollout ended"""
+REVISION_OUTCOME_RECORDED: RevisionOutcome.ValueType  # 5
+"""Only for a stack: the revision is no release, so it is not judged. It says what a command or an
+automatic rollback has left.
+"""
 Global___RevisionOutcome: _TypeAlias = RevisionOutcome  # noqa: Y015
+
+class _RevisionKind:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RevisionKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RevisionKind.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    REVISION_KIND_DEPLOYMENT: _RevisionKind.ValueType  # 0
+    """of a file or a commit; also every revision from before 0.8"""
+    REVISION_KIND_VARIABLES: _RevisionKind.ValueType  # 1
+    """`stack env apply`"""
+    REVISION_KIND_ROLLBACK: _RevisionKind.ValueType  # 2
+    """by a user"""
+    REVISION_KIND_RESTORE: _RevisionKind.ValueType  # 3
+    REVISION_KIND_COMMAND: _RevisionKind.ValueType  # 4
+    """an update, a scale, a stop, a start, a removal or a rotation"""
+    REVISION_KIND_AUTOMATIC: _RevisionKind.ValueType  # 5
+    """usually a rollback"""
+
+class RevisionKind(_RevisionKind, metaclass=_RevisionKindEnumTypeWrapper):
+    """What has made a stack's revision."""
+
+REVISION_KIND_DEPLOYMENT: RevisionKind.ValueType  # 0
+"""of a file or a commit; also every revision from before 0.8"""
+REVISION_KIND_VARIABLES: RevisionKind.ValueType  # 1
+"""`stack env apply`"""
+REVISION_KIND_ROLLBACK: RevisionKind.ValueType  # 2
+"""by a user"""
+REVISION_KIND_RESTORE: RevisionKind.ValueType  # 3
+REVISION_KIND_COMMAND: RevisionKind.ValueType  # 4
+"""an update, a scale, a stop, a start, a removal or a rotation"""
+REVISION_KIND_AUTOMATIC: RevisionKind.ValueType  # 5
+"""usually a rollback"""
+Global___RevisionKind: _TypeAlias = RevisionKind  # noqa: Y015
 
 class _FailureKind:
     ValueType = _typing.NewType("ValueType", _builtins.int)
@@ -3516,6 +3558,7 @@ class Config(_message.Message):
     NUMBER_FIELD_NUMBER: _builtins.int
     SIZES_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
+    IS_ROTATED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3525,6 +3568,8 @@ class Config(_message.Message):
     """content version: 0 for the first, then from 2; in a stack, from 1"""
     standalone: _builtins.bool
     """as in Service"""
+    is_rotated: _builtins.bool
+    """a stack's file declares it, and a command has made this version"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ConfigSpec: ...
     @_builtins.property
@@ -3543,10 +3588,11 @@ class Config(_message.Message):
         number: _builtins.int = ...,
         sizes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         standalone: _builtins.bool = ...,
+        is_rotated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "is_rotated", b"is_rotated", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3585,6 +3631,7 @@ class Secret(_message.Message):
     NUMBER_FIELD_NUMBER: _builtins.int
     SIZES_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
+    IS_ROTATED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3594,6 +3641,8 @@ class Secret(_message.Message):
     """content version: 0 for the first, then from 2; in a stack, from 1"""
     standalone: _builtins.bool
     """as in Service"""
+    is_rotated: _builtins.bool
+    """a stack's file declares it, and a command has made this version"""
     @_builtins.property
     def spec(self) -> _specs_pb2.SecretSpec: ...
     @_builtins.property
@@ -3612,10 +3661,11 @@ class Secret(_message.Message):
         number: _builtins.int = ...,
         sizes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         standalone: _builtins.bool = ...,
+        is_rotated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "is_rotated", b"is_rotated", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3665,6 +3715,48 @@ class RegistryCredential(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RegistryCredential: _TypeAlias = RegistryCredential  # noqa: Y015
+
+@_typing.final
+class StoredValues(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ValuesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VALUES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """by the name of the stored variable"""
+
+    def __init__(
+        self,
+        *,
+        values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoredValues: _TypeAlias = StoredValues  # noqa: Y015
 
 @_typing.final
 class StackRevision(_message.Message):
@@ -3736,13 +3828,18 @@ class StackRevision(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     HAD_SUCCEEDED_FIELD_NUMBER: _builtins.int
     RESTORES_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    PREVIOUS_RELEASE_FIELD_NUMBER: _builtins.int
+    SOURCE_REVISION_FIELD_NUMBER: _builtins.int
+    STOPPED_FIELD_NUMBER: _builtins.int
+    STORED_VALUES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
     updated_at_ms: _builtins.int
     stack_id: _builtins.str
     number: _builtins.int
-    """counts the stack's deployments that changed something"""
+    """counts the stack's changes"""
     reason: _builtins.str
     """human-readable reason for the deployment"""
     outcome: Global___RevisionOutcome.ValueType
@@ -3758,6 +3855,11 @@ class StackRevision(_message.Message):
     """by a user, so it is no default target of another rollback"""
     had_succeeded: _builtins.bool
     """its success was revoked"""
+    kind: Global___RevisionKind.ValueType
+    previous_release: _builtins.int
+    """the number of the last release before it; 0 before 0.8"""
+    source_revision: _builtins.int
+    """the one that a rollback or a restore has deployed"""
     @_builtins.property
     def origin(self) -> Global___DeploymentOrigin:
         """a rollback has that of its target, without the user"""
@@ -3802,7 +3904,15 @@ class StackRevision(_message.Message):
 
     @_builtins.property
     def restores(self) -> _containers.RepeatedCompositeFieldContainer[Global___DataRestore]:
-        """the latest that have added no revision, oldest first"""
+        """those for which 0.7 added no revision, oldest first"""
+
+    @_builtins.property
+    def stopped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """its services and cron jobs that a user has stopped, sorted"""
+
+    @_builtins.property
+    def stored_values(self) -> Global___StoredValues:
+        """those that it uses, if known; never sent to clients"""
 
     def __init__(
         self,
@@ -3833,10 +3943,15 @@ class StackRevision(_message.Message):
         removed: Global___RemovedServices | None = ...,
         had_succeeded: _builtins.bool = ...,
         restores: _abc.Iterable[Global___DataRestore] | None = ...,
+        kind: Global___RevisionKind.ValueType = ...,
+        previous_release: _builtins.int = ...,
+        source_revision: _builtins.int = ...,
+        stopped: _abc.Iterable[_builtins.str] | None = ...,
+        stored_values: Global___StoredValues | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "inputs", b"inputs", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "inputs", b"inputs", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec", "stored_values", b"stored_values"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "kind", b"kind", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "previous_release", b"previous_release", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "source_revision", b"source_revision", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "stopped", b"stopped", "stored_values", b"stored_values", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4377,6 +4492,7 @@ class Stack(_message.Message):
     FIRST_CREATED_AT_MS_FIELD_NUMBER: _builtins.int
     HAD_BACKUPS_FIELD_NUMBER: _builtins.int
     HAS_EARLIER_DATA_FIELD_NUMBER: _builtins.int
+    LAST_REVISION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -4400,6 +4516,8 @@ class Stack(_message.Message):
     """when it was last removed"""
     has_earlier_data: _builtins.bool
     """an administrator has given it the data of its name"""
+    last_revision: _builtins.int
+    """The number of its newest revision, so that two transactions that add one are in conflict."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """matched by the namespace selectors of network policies"""
@@ -4471,10 +4589,11 @@ class Stack(_message.Message):
         first_created_at_ms: _builtins.int = ...,
         had_backups: _builtins.bool = ...,
         has_earlier_data: _builtins.bool = ...,
+        last_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_status", b"backup_status", "dropped", b"dropped", "last_restore", b"last_restore", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "deployed_names", b"deployed_names", "directory_suffix", b"directory_suffix", "dropped", b"dropped", "fail_on", b"fail_on", "first_created_at_ms", b"first_created_at_ms", "had_backups", b"had_backups", "has_earlier_data", b"has_earlier_data", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "undeployed_names", b"undeployed_names", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "backup_status", b"backup_status", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "deployed_names", b"deployed_names", "directory_suffix", b"directory_suffix", "dropped", b"dropped", "fail_on", b"fail_on", "first_created_at_ms", b"first_created_at_ms", "had_backups", b"had_backups", "has_earlier_data", b"has_earlier_data", "id", b"id", "labels", b"labels", "last_restore", b"last_restore", "last_revision", b"last_revision", "name", b"name", "removing", b"removing", "restore", b"restore", "revision_pins", b"revision_pins", "source", b"source", "times_emptied", b"times_emptied", "undeployed_names", b"undeployed_names", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

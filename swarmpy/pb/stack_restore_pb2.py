@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/stack_restore.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\"\xf2\x03\n\x0cStackRestore\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05phase\x18\x02 \x01(\x0e\x32\x1d.swarmpy.v1.StackRestorePhase\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x10\n\x08point_id\x18\x04 \x01(\t\x12\r\n\x05\x61t_ms\x18\x05 \x01(\x03\x12\x11\n\tspread_ms\x18\x06 \x01(\x03\x12+\n\x07volumes\x18\x07 \x03(\x0b\x32\x1a.swarmpy.v1.RestoredVolume\x12\x10\n\x08revision\x18\x08 \x01(\x04\x12\x11\n\tno_backup\x18\t \x01(\x08\x12\x0c\n\x04user\x18\n \x01(\t\x12\x0e\n\x06groups\x18\x0b \x03(\t\x12\x13\n\x0bstopped_ids\x18\x0c \x03(\t\x12\x15\n\rundo_point_id\x18\r \x01(\t\x12\x10\n\x08\x66\x61ilures\x18\x0e \x01(\r\x12\r\n\x05\x65rror\x18\x0f \x01(\t\x12\x0e\n\x06remedy\x18\x10 \x01(\t\x12\x16\n\x0e\x66inished_at_ms\x18\x11 \x01(\x03\x12\x13\n\x0bunsaved_ids\x18\x12 \x03(\t\x12\x39\n\x08returned\x18\xb2\x0f \x03(\x0b\x32&.swarmpy.v1.StackRestore.ReturnedEntry\x1a/\n\rReturnedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x82\x01\n\x0eRestoredVolume\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x0e\n\x06volume\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12,\n\x08snapshot\x18\x04 \x01(\x0b\x32\x1a.swarmpy.v1.VolumeSnapshot\x12\x0f\n\x07node_id\x18\x05 \x01(\t\"\xbc\x01\n\x13RestoreStackRequest\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x10\n\x08point_id\x18\x02 \x01(\t\x12\x14\n\x0cnot_after_ms\x18\x03 \x01(\x03\x12\x0e\n\x06source\x18\x04 \x01(\t\x12\x11\n\tdata_only\x18\x05 \x01(\x08\x12\x18\n\x10\x61llow_incomplete\x18\x06 \x01(\x08\x12\r\n\x05\x66orce\x18\x07 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x08 \x01(\x08\x12\x11\n\tno_backup\x18\t \x01(\x08\"*\n\x19\x43\x61ncelStackRestoreRequest\x12\r\n\x05stack\x18\x01 \x01(\t*\xa0\x01\n\x11StackRestorePhase\x12#\n\x1fSTACK_RESTORE_PHASE_UNSPECIFIED\x10\x00\x12#\n\x1fSTACK_RESTORE_PHASE_DOWNLOADING\x10\x01\x12\x1e\n\x1aSTACK_RESTORE_PHASE_SAVING\x10\x02\x12!\n\x1dSTACK_RESTORE_PHASE_REPLACING\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/stack_restore.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\"\xf2\x03\n\x0cStackRestore\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05phase\x18\x02 \x01(\x0e\x32\x1d.swarmpy.v1.StackRestorePhase\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x10\n\x08point_id\x18\x04 \x01(\t\x12\r\n\x05\x61t_ms\x18\x05 \x01(\x03\x12\x11\n\tspread_ms\x18\x06 \x01(\x03\x12+\n\x07volumes\x18\x07 \x03(\x0b\x32\x1a.swarmpy.v1.RestoredVolume\x12\x10\n\x08revision\x18\x08 \x01(\x04\x12\x11\n\tno_backup\x18\t \x01(\x08\x12\x0c\n\x04user\x18\n \x01(\t\x12\x0e\n\x06groups\x18\x0b \x03(\t\x12\x13\n\x0bstopped_ids\x18\x0c \x03(\t\x12\x15\n\rundo_point_id\x18\r \x01(\t\x12\x10\n\x08\x66\x61ilures\x18\x0e \x01(\r\x12\r\n\x05\x65rror\x18\x0f \x01(\t\x12\x0e\n\x06remedy\x18\x10 \x01(\t\x12\x16\n\x0e\x66inished_at_ms\x18\x11 \x01(\x03\x12\x13\n\x0bunsaved_ids\x18\x12 \x03(\t\x12\x39\n\x08returned\x18\xb2\x0f \x03(\x0b\x32&.swarmpy.v1.StackRestore.ReturnedEntry\x1a/\n\rReturnedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x82\x01\n\x0eRestoredVolume\x12\x11\n\tvolume_id\x18\x01 \x01(\t\x12\x0e\n\x06volume\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12,\n\x08snapshot\x18\x04 \x01(\x0b\x32\x1a.swarmpy.v1.VolumeSnapshot\x12\x0f\n\x07node_id\x18\x05 \x01(\t\"\xd4\x01\n\x13RestoreStackRequest\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x10\n\x08point_id\x18\x02 \x01(\t\x12\x14\n\x0cnot_after_ms\x18\x03 \x01(\x03\x12\x0e\n\x06source\x18\x04 \x01(\t\x12\x11\n\tdata_only\x18\x05 \x01(\x08\x12\x18\n\x10\x61llow_incomplete\x18\x06 \x01(\x08\x12\r\n\x05\x66orce\x18\x07 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x08 \x01(\x08\x12\x11\n\tno_backup\x18\t \x01(\x08\x12\x16\n\rbase_revision\x18\xc4\x13 \x01(\x04\"*\n\x19\x43\x61ncelStackRestoreRequest\x12\r\n\x05stack\x18\x01 \x01(\t*\xa0\x01\n\x11StackRestorePhase\x12#\n\x1fSTACK_RESTORE_PHASE_UNSPECIFIED\x10\x00\x12#\n\x1fSTACK_RESTORE_PHASE_DOWNLOADING\x10\x01\x12\x1e\n\x1aSTACK_RESTORE_PHASE_SAVING\x10\x02\x12!\n\x1dSTACK_RESTORE_PHASE_REPLACING\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,8 +34,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_STACKRESTORE_RETURNEDENTRY']._loaded_options = None
   _globals['_STACKRESTORE_RETURNEDENTRY']._serialized_options = b'8\001'
-  _globals['_STACKRESTOREPHASE']._serialized_start=942
-  _globals['_STACKRESTOREPHASE']._serialized_end=1102
+  _globals['_STACKRESTOREPHASE']._serialized_start=966
+  _globals['_STACKRESTOREPHASE']._serialized_end=1126
   _globals['_STACKRESTORE']._serialized_start=73
   _globals['_STACKRESTORE']._serialized_end=571
   _globals['_STACKRESTORE_RETURNEDENTRY']._serialized_start=524
@@ -43,7 +43,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTOREDVOLUME']._serialized_start=574
   _globals['_RESTOREDVOLUME']._serialized_end=704
   _globals['_RESTORESTACKREQUEST']._serialized_start=707
-  _globals['_RESTORESTACKREQUEST']._serialized_end=895
-  _globals['_CANCELSTACKRESTOREREQUEST']._serialized_start=897
-  _globals['_CANCELSTACKRESTOREREQUEST']._serialized_end=939
+  _globals['_RESTORESTACKREQUEST']._serialized_end=919
+  _globals['_CANCELSTACKRESTOREREQUEST']._serialized_start=921
+  _globals['_CANCELSTACKRESTOREREQUEST']._serialized_end=963
 # @@protoc_insertion_point(module_scope)

@@ -215,6 +215,7 @@ class RestoreStackRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     NO_BACKUP_FIELD_NUMBER: _builtins.int
+    BASE_REVISION_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     point_id: _builtins.str
     """or a prefix of it"""
@@ -230,6 +231,8 @@ class RestoreStackRequest(_message.Message):
     dry_run: _builtins.bool
     no_backup: _builtins.bool
     """do not save the current data"""
+    base_revision: _builtins.int
+    """from the plan; fail if the stack has a newer one. 0 skips the check"""
     def __init__(
         self,
         *,
@@ -242,10 +245,11 @@ class RestoreStackRequest(_message.Message):
         force: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
         no_backup: _builtins.bool = ...,
+        base_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "data_only", b"data_only", "dry_run", b"dry_run", "force", b"force", "no_backup", b"no_backup", "not_after_ms", b"not_after_ms", "point_id", b"point_id", "source", b"source", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_incomplete", b"allow_incomplete", "base_revision", b"base_revision", "data_only", b"data_only", "dry_run", b"dry_run", "force", b"force", "no_backup", b"no_backup", "not_after_ms", b"not_after_ms", "point_id", b"point_id", "source", b"source", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -98,18 +98,22 @@ class StackVariable(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     READABLE_FIELD_NUMBER: _builtins.int
+    IS_UNAPPLIED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     readable: _builtins.bool
     """false if FollowStack has stored it; no call returns such a value"""
+    is_unapplied: _builtins.bool
+    """the stack uses the variable, and runs with another value"""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         readable: _builtins.bool = ...,
+        is_unapplied: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "readable", b"readable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_unapplied", b"is_unapplied", "name", b"name", "readable", b"readable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,7 +4,7 @@ import re
 import shlex
 
 from tests.operator_sim.observations import Command
-from tests.operator_sim.scenario import OTHER_STACK, SECRET, STACK, Step, data_name
+from tests.operator_sim.scenario import OTHER_STACK, SECRET, STACK, VARIABLE, Step, data_name
 
 MEMBER = "alice"
 TIMEOUT = ("--timeout", "4m")
@@ -45,6 +45,8 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "stack-restart": ("stack", "restart", *TIMEOUT, stack),
         "create-secret": ("secret", "create", SECRET, f"{directory}/{SECRET}"),
         "rotate": ("secret", "update", SECRET, f"{directory}/{SECRET}"),
+        "env-set": ("stack", "env", "set", stack, f"{VARIABLE}={value_of(index)}"),
+        "env-apply": ("stack", "env", "apply", *reason, *TIMEOUT, stack),
         "suspend": ("cronjob", "suspend", name),
         "remove": ("stack", "rm", *TIMEOUT, stack),
         "remove-volumes": ("stack", "rm", "--volumes", *TIMEOUT, stack),
@@ -111,6 +113,11 @@ def file_path(step: Step, directory: str) -> str:
 def reason_of(index: int) -> str:
     """The reason identifies a step's revision in the history."""
     return f"step-{index + 1}"
+
+
+def value_of(index: int) -> str:
+    """Return the value that a step stores."""
+    return f"key-{index + 1:03}"
 
 
 def user_of(step: Step) -> str:

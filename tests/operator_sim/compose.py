@@ -14,6 +14,7 @@ from tests.operator_sim.scenario import (
     SEEDED_PATH,
     SHARED_VOLUME,
     STACK,
+    VARIABLE,
     File,
     Mount,
     Service,
@@ -92,10 +93,11 @@ def _service(service: Service, migrations: list[str]) -> dict:
     awaited = {name: {"condition": "service_completed_successfully"} for name in migrations}
     if service.awaits:
         awaited[service.awaits] = {"condition": "service_healthy"}
+    stored = {VARIABLE: f"${{{VARIABLE}:-none}}"} if service.has_variable else {}
     return {
         "image": f"busybox:{service.image_tag}" if service.image_tag else None,
         "restart": "always" if is_server else None,
-        "environment": _environment(service),
+        "environment": _environment(service) | stored,
         "volumes": mounts,
         "secrets": [SECRET] if service.has_secret else None,
         "ports": [_port(service)] if service.published else None,

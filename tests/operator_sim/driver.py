@@ -18,6 +18,7 @@ from tests.operator_sim.observations import (
     Run,
     StepResult,
     Task,
+    releases,
 )
 from tests.operator_sim.scenario import DISK_PATH, OTHER_STACK, STACK, Step, data_name
 
@@ -190,7 +191,7 @@ class Driver:
             if "--node NODE" in result.command.stderr and (node := self._suggested_node(argv)):
                 result.command = await swarm.swarmpy([*argv, "--node", node], user)
         if step.action in {"deploy", "rollback"}:
-            result.history_at_exit = await self._listing("stack", "history", step.stack)
+            result.history_at_exit = releases(await self._listing("stack", "history", step.stack))
         if step.action == "invite" and result.command.exit_code == 0:
             await swarm.accept(result.command.argv[-1], result.command.stdout)
 
@@ -273,13 +274,15 @@ class Driver:
     # --- observations
 
     async def _inspect(self, result: StepResult) -> None:
-        result.history = await self._listing("stack", "history", result.step.stack)
+        revisions = await self._listing("stack", "history", "--show-values", result.step.stack)
+        result.history, result.newest = releases(revisions), revisions[-1] if revisions else None
         result.source = await self._following.source()
         result.volumes = await self._listing("volume", "ls")
         for name in self._backed_up:
             result.snapshots[name] = await self._listing(
                 "volume", "snapshots", data_name(STACK, name)
             )
+        result.services = await self._listing("stack", "services", result.step.stack)
         lost = {fault.node for fault in self._run.faults if fault.kind == "lose"}
         result.stored = await self._swarm.stored([n for n in self._scenario.nodes if n not in lost])
         result.ended_s = self._swarm.now()

@@ -87,6 +87,8 @@ MERGE_SHARE = 0.05
 """Of all seeds, those in which a service gets a new name and the volume of another one."""
 IMAGES_SHARE = 0.4
 """Of all seeds, those in which each release has a new image."""
+VALUES_SHARE = 0.15
+"""Of the seeds without a slip, those that end with new values before a rollback or a restore."""
 CLOCK_SHARE = 0.3
 """Of the seeds with a backup of the stack, those in which a clock jumps before it."""
 FOLLOWING_SHARE = 0.25
@@ -165,6 +167,9 @@ def without_commits(seed: int) -> Scenario:
         steps += slip_after(slip_rng, _last_deployment(steps))
     elif (restore_rng := random.Random(f"restores {seed}")).random() < FAILED_RESTORE_SHARE:
         steps += restore_after_failure(restore_rng, _last_deployment(steps))
+    values_rng = random.Random(f"values {seed}")
+    if steps[-1].accepts_risks and values_rng.random() < VALUES_SHARE:
+        steps += change_values(values_rng, _last_deployment(steps))
     return with_versions(replace(scenario, steps=tuple(with_secret(steps))))
 
 
@@ -233,6 +238,33 @@ def restore_after_failure(rng: random.Random, last: Step) -> list[Step]:
         Step("stack-restore", wait_s=30),
         Step("stack-restore", wait_s=30),
     ]
+
+
+def change_values(rng: random.Random, last: Step) -> list[Step]:
+    """Apply a variable and run other commands, before a rollback or before a restore point."""
+    others = [one.repaired for one in last.file.services]
+    notes = Service("notes", mounts=(Mount("/mnt/notes", "notes"),))
+    gate = Service("gate", has_health_check=True, has_variable=True, published=8030)
+
+    def deploy(release: int, flaw: str = "") -> Step:
+        services = (*others, notes, replace(gate, release=release, flaw=flaw))
+        file = replace(last.file, services=services, has_backup=True)
+        return Step("deploy", file=file, wait_s=45)
+
+    def changes() -> list[Step]:
+        commands = [
+            Step("rotate", name="gate", wait_s=15),
+            Step("scale", name="gate", number=rng.choice((2, 3)), wait_s=15),
+            Step("service-update", name="gate", wait_s=15),
+        ]
+        applied = [Step("env-set", wait_s=0), Step("env-apply", wait_s=20)]
+        return [*rng.sample(commands, rng.randint(0, 2)), *applied]
+
+    steps = [Step("env-set", wait_s=0), deploy(1), deploy(2, rng.choice(("", "", "crash")))]
+    if rng.random() < 0.5:
+        return [*steps, *changes(), Step("rollback", wait_s=30), *changes()]
+    restores = [Step("stack-restore", wait_s=30)] * 2
+    return [*steps, *changes(), Step("stack-backup"), *changes(), *restores]
 
 
 def slip_after(rng: random.Random, last: Step) -> list[Step]:

@@ -20,9 +20,6 @@ KNOWN_FAILURES: dict[str, str] = {
     ),
     "held-request-keeps-its-prefix": "failed-requests 404 concurrent slow-start",
     "pause-in-traffic-delays-rollback": "previous-version-down|false-history errors paused-traffic",
-    "removed-service-stays-stopped": (
-        "previous-version-down|incomplete-rollback predecessor-stopped"
-    ),
     "repeated-wrong-check-restarts-twice": (
         "start-interrupted wrong-check repeated-dependency !data"
     ),
@@ -32,11 +29,9 @@ KNOWN_FAILURES: dict[str, str] = {
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
     ),
-    "route-of-a-service-that-stays-down": "incomplete-rollback only-new-routes stays-down",
     "service-rollback-after-a-command": (
         "rollback-to-bad-version service updated|second-flaw-on-data"
     ),
-    "stop-during-a-rollback": "incomplete-rollback stack-stop only-new-services",
     "two-bad-releases-with-data": (
         "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"
     ),

@@ -132,6 +132,11 @@ def commit_row(source: dict | None, commit_id: str) -> dict:
     return next((row for row in rows if row["id"] == commit_id), {})
 
 
+def releases(revisions: list[dict] | None) -> list[dict] | None:
+    """Return the rows of `stack history` that were deployed."""
+    return revisions and [row for row in revisions if row["outcome"] != "recorded"]
+
+
 def rollback_summary(revision: dict) -> str:
     """Return what a row of `stack history` says about the result of its automatic rollback."""
     return (revision.get("rollback") or {}).get("summary", "")
@@ -154,9 +159,12 @@ class StepResult:
     """For a commit that the poller has deployed, its recorded outcome in this form."""
     commit: Commit | None = None
     history_at_exit: list[dict] | None = None
-    """`stack history` when a deployment returned. Each listing is None if its command failed."""
+    """The releases when a deployment returned. Each listing is None if its command failed."""
     history: list[dict] | None = None
-    """`stack history` at `ended_s`, like the following."""
+    """The releases in `stack history` at `ended_s`, like the following."""
+    newest: dict | None = None
+    """Its last row, which need not be a release."""
+    services: list[dict] | None = None
     source: dict | None = None
     """`stack follow`. Empty if the main stack follows nothing."""
     volumes: list[dict] | None = None

@@ -22,6 +22,7 @@ SEEDED_PATH = "./conf"
 CODE_PATH = "./code"
 """A service that mounts it reads its version from a file there, so a release is only an edit."""
 SECRET = "token"
+VARIABLE = "API_KEY"
 PREFIX = "/api"
 """Requests to a route have this prefix. The outsider's do not, so they get no 404."""
 PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")
@@ -105,6 +106,8 @@ class Service:
     """Its route allows only `PRIVATE_RANGES`."""
     has_secret: bool = False
     """It mounts the external secret `SECRET`."""
+    has_variable: bool = False
+    """Its environment has the stored variable `VARIABLE`."""
     order: str = ""
     failure_action: str = ""
     node: str = ""

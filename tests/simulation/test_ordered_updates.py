@@ -7,7 +7,7 @@ from grpc.aio import AioRpcError
 
 from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.core.status.service import ServiceState
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import types_pb2 as t
@@ -100,7 +100,7 @@ class Shop:
         return next(one for one in statuses if one.service.spec.name == f"shop_{name}")
 
     def outcomes(self):
-        rows = revisions_of(self.view, self.view.stacks.resolve("shop").id)
+        rows = releases_of(self.view, self.view.stacks.resolve("shop").id)
         names = (RevisionOutcome.Name(row.outcome) for row in rows)
         return [name.removeprefix("REVISION_OUTCOME_").lower() for name in names]
 

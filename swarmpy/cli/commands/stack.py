@@ -54,11 +54,17 @@ from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.service import (
     phase,
 )
-from swarmpy.core.release.history import describe_outcome, history_lines
+from swarmpy.core.release.history import as_shown, describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
 from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackResponse, StackSummary
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision, Volume
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_UNKNOWN,
+    RevisionKind,
+    RevisionOutcome,
+    StackRevision,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import StackSpec
 
 app = group_app(
@@ -237,6 +243,7 @@ def hand_over(stack: Annotated[str, typer.Argument(metavar="STACK")]) -> None:
 
 _REVISION_COLUMNS: Columns[StackRevision] = {
     "REVISION": lambda row: str(row.number),
+    "KIND": lambda row: enum_value_name(RevisionKind.DESCRIPTOR, row.kind),
     "SERVICES": lambda row: str(len(row.spec.services) + len(row.spec.cron_jobs)),
     "REASON": lambda row: row.reason,
     "AGE": lambda row: time.age(row.created_at_ms),
@@ -253,16 +260,16 @@ _REVISION_COLUMNS: Columns[StackRevision] = {
 def history(
     stack: NameArgument = None, *, flags: ListFlags, show_values: ShowValuesOption = False
 ) -> None:
-    """List the revisions of a stack and their outcomes, oldest first."""
+    """List the changes to a stack, oldest first. The last revision says what should run."""
     with SyncClient.connect() as client:
         revisions = client.stack_revisions(
-            name := stack_or_project(stack), hide_stored=not show_values
+            name := stack_or_project(stack), hide_stored=not show_values, with_records=True
         )
         is_table = flags.output is Format.TABLE and not (flags.quiet or flags.filter)
         sources = client.git_sources(name) if is_table else []
     if not show_values:
         mask_revisions(revisions)
-    lines = list(history_lines(revisions)) if is_table else revisions
+    lines = [as_shown(row, revisions) for row in revisions] if is_table else revisions
     render.listing(lines, _REVISION_COLUMNS, lambda row: str(row.number), flags)
     if is_table and (running := running_revision(revisions)):
         render.note(f"revision {running.number} is from {describe_origin(running.origin)}")
@@ -343,7 +350,8 @@ def rollback(  # noqa: PLR0913  one for each flag
 ) -> None:
     """Roll back a stack to an earlier revision.
 
-    Configs and secrets are rolled back too. The command waits for the services to converge.
+    It keeps the passwords of databases, and the variables and secrets that were changed after the
+    release that it undoes. The command waits for the services to converge.
     """
     from swarmpy.client.deploy.deployment import Deployment  # noqa: PLC0415  not for listings
 
@@ -367,8 +375,11 @@ def rollback(  # noqa: PLR0913  one for each flag
             response = client.run(deployment.commit(flags.timeout))
         render.echo(f"rolling back {stack} to revision {number}")
         show_changes(response.changes, show_values=show_values)
-        undo = f"swarmpy stack rollback {stack} --to {response.revision - 1}"
-        wait(client, response, flags, "rollback", undo if response.revision != number else "")
+        undo = ""
+        if response.revision > response.base_revision:
+            undo = f"swarmpy stack rollback {stack} --to {response.revision - 1}"
+            render.note(f"to undo this rollback: {undo}")
+        wait(client, response, flags, "rollback", undo)
 
 
 def _last_good(client: SyncClient, stack: str) -> int:

@@ -81,7 +81,7 @@ def _lost_revision_ids(client: SyncClient, name: str, points: Sequence[RestorePo
     """Return the ids of the points' revisions that the stack is known to lack."""
     ids = {key for point in points for key in revision_ids(point)}
     try:
-        return ids - {revision.id for revision in client.stack_revisions(name)}
+        return ids - {revision.id for revision in client.stack_revisions(name, with_records=True)}
     except NotFound:
         return ids
     except PermissionDenied:

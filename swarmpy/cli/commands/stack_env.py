@@ -49,10 +49,13 @@ def ls(
     with SyncClient.connect() as client:
         variables = client.stack_variables(stack)
         values = client.read_stack_variables(stack) if show_values else {}
-    rows: list[dict[str, Any]] = [{"name": x.name, "readable": x.readable} for x in variables]
+    rows: list[dict[str, Any]] = [
+        {"name": x.name, "readable": x.readable, "applied": not x.is_unapplied} for x in variables
+    ]
     columns: Columns[dict[str, Any]] = {
         "NAME": lambda row: row["name"],
         "USED BY": lambda row: "all deployments" if row["readable"] else "commits only",
+        "STATE": lambda row: "" if row["applied"] else "another value runs",
     }
     if show_values:
         rows = [{**row, "value": values.get(row["name"])} for row in rows]
@@ -159,7 +162,7 @@ def apply(
     yes: YesOption = False,
     flags: WaitFlags,
 ) -> None:
-    """Deploy the stack again with its stored variables, and the images that run.
+    """Apply the stored variables to the stack that runs, and change nothing else.
 
     It needs no checkout, and builds nothing. Files, and variables that came from a shell or an env
     file, keep their deployed values. The command then waits for the services to converge.

@@ -127,8 +127,9 @@ def restore(
         plan = request(point_id, not_after_ms=not_after_ms, dry_run=True)
         _show_plan(stack, plan)
         _require_flags(plan, flags)
+        shown = partial(request, plan.restore.point_id, base_revision=plan.base_revision)
         with reported_to(lambda _: None):  # the plan has shown the findings
-            started = guard.run(partial(request, plan.restore.point_id, force=True)).restore
+            started = guard.run(partial(shown, force=True)).restore
         if flags.detach:
             render.echo(f"started the restore of {stack}; swarmpy events shows its outcome")
             return

@@ -1,5 +1,6 @@
 """Client methods for stacks."""
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING
@@ -20,6 +21,7 @@ from swarmpy.pb.control_pb2 import (
     ObjectName,
     RemoveStackRequest,
     RemoveStackResponse,
+    StackChange,
     StackSummary,
 )
 from swarmpy.pb.deployment_report_pb2 import DeploymentReport
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
 
 MIGRATION_TIMEOUT_S = 600.0
 """How long a deployment waits for a running migration. With 0, it raises InUse at once."""
+_KEPT_FIELD = re.compile(r"(\.replicas|\.secrets\[[^]]*\]\.id|\]\.secret\.id)$")
 
 
 class StackCalls(Calls):
@@ -163,9 +166,17 @@ class StackCalls(Calls):
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         return await self._deployment(request, fail_on, on_finding).plan()
 
-    async def stack_revisions(self, name: str, *, hide_stored: bool = False) -> list[StackRevision]:
-        """List the revisions of a stack, oldest first. `hide_stored` masks its stored variables."""
-        request = ListStackRevisionsRequest(stack=name, hide_stored=hide_stored)
+    async def stack_revisions(
+        self, name: str, *, hide_stored: bool = False, with_records: bool = False
+    ) -> list[StackRevision]:
+        """List the releases of a stack, oldest first. `hide_stored` masks its stored variables.
+
+        `with_records` adds the revisions of commands and automatic rollbacks. The last revision
+        then says what should run.
+        """
+        request = ListStackRevisionsRequest(
+            stack=name, hide_stored=hide_stored, with_records=with_records
+        )
         response = await self.connection.read(lambda c: c.ListStackRevisions, request)
         return list(response.revisions)
 
@@ -179,10 +190,11 @@ class StackCalls(Calls):
         return response.report if response.HasField("report") else None
 
     async def _revision(
-        self, name: str, number: int = 0, *, hide_stored: bool = False
+        self, name: str, number: int = 0, *, hide_stored: bool = False, with_records: bool = True
     ) -> StackRevision:
         """Return a revision of a stack, by default the latest. Raises NotFound."""
-        for row in reversed(await self.stack_revisions(name, hide_stored=hide_stored)):
+        rows = await self.stack_revisions(name, hide_stored=hide_stored, with_records=with_records)
+        for row in reversed(rows):
             if number in {0, row.number}:
                 return row
         what = f"revision {number}" if number else "revisions"
@@ -214,7 +226,8 @@ class StackCalls(Calls):
     async def _has_left(self, name: str, revision: StackRevision) -> bool:
         """Return whether a service no longer has its spec of a revision.
 
-        A scale or restart does not count. Nor does a rollback, which rejects that spec.
+        A scale, a restart or a new secret does not count. Nor does a rollback, which rejects
+        that spec.
         """
         changed = set(revision.spec_versions)
         for row in (row for row in (await self.stack(name)).services if not row.removing):
@@ -224,9 +237,9 @@ class StackCalls(Calls):
         if not changed:
             return False
         with reported_to(lambda _finding: None):  # the rollback repeats them
-            planned = await self.rollback_stack(name, revision.number, dry_run=True)
+            planned = await self.rollback_stack(name, -1, dry_run=True)
         changes = (one for one in planned.changes if one.kind == "service")
-        return any(one.name in changed and one.action != "unchanged" for one in changes)
+        return any(one.name in changed and _changes_version(one) for one in changes)
 
     async def rollback_stack(  # noqa: PLR0913  the flags of `stack rollback`
         self,
@@ -241,18 +254,24 @@ class StackCalls(Calls):
         accept: Sequence[str] = (),
         on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
-        """Roll back a stack to a revision, including its configs, secrets and image digests.
+        """Roll back a stack to a revision, including its configs and image digests.
+
+        It keeps the passwords of databases, the replica counts that commands have set, and the
+        variables and secrets that were changed after the release that it undoes.
 
         `revision` defaults to `last_good_revision`. Raises NotFound if it is no longer retained.
         It waits for a running migration, and treats findings, as `deploy` does.
-        -1 is the latest revision: with `dry_run`, the `changes` then show what was changed by hand.
+        -1 is the last release, and keeps nothing: with `dry_run`, the `changes` then show what was
+        changed by hand.
         """
-        if revision == -1:
-            revision = (await self._revision(name)).number
+        as_stored = revision == -1
+        if as_stored:
+            revision = (await self._revision(name, with_records=False)).number
         revision = revision or (await self.last_good_revision(name)).number
         request = DeployStackRequest(
             spec=StackSpec(name=name),
             revision=revision,
+            as_stored=as_stored,
             reason=reason,
             dry_run=dry_run,
             take_over=take_over,
@@ -311,3 +330,10 @@ class StackCalls(Calls):
         """
         request = HandOverDataRequest(stack=stack)
         return await self.connection.write(lambda c: c.HandOverData, request)
+
+
+def _changes_version(change: StackChange) -> bool:
+    """Return whether a service differs by more than its scale and the versions of its secrets."""
+    if change.action == "unchanged":
+        return False
+    return not (change.fields and all(_KEPT_FIELD.search(one.field) for one in change.fields))

@@ -31,6 +31,7 @@ class StackRestoreCalls(StreamCalls):
         force: bool = False,
         dry_run: bool = False,
         wait: bool = True,
+        base_revision: int = 0,
     ) -> RestoreStackResponse:
         """Return a stack's data and revision to its newest restore point, or to the selected one.
 
@@ -40,6 +41,7 @@ class StackRestoreCalls(StreamCalls):
         `no_backup`, the current data is not saved, so the restore cannot be undone.
 
         Raises:
+            StateConflict: the stack has changed since the plan that returned `base_revision`.
             NotFound: there is no such restore point, or its revision is gone.
             WrongState: `force` is missing, the plan has obstacles and `allow_incomplete` is
                 missing, or the restore has failed.
@@ -55,6 +57,7 @@ class StackRestoreCalls(StreamCalls):
             no_backup=no_backup,
             force=force,
             dry_run=dry_run,
+            base_revision=base_revision,
         )
         response = await self.connection.write(lambda c: c.RestoreStack, request, extra_s=STORAGE_S)
         if wait and not dry_run:

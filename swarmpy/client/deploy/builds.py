@@ -131,7 +131,7 @@ async def _needed_names(
     tasks = [row.spec.task for row in (await client.services()).services]
     tasks += [row.cron_job.spec.job.task for row in await client.cron_jobs()]
     current = {name for task in tasks for name in images_of(task)}
-    revisions = await client.stack_revisions(stack)
+    revisions = await client.stack_revisions(stack, with_records=True)
     earlier_tasks = [task for revision in revisions for task in stack_tasks(revision.spec)]
     earlier = {name for task in earlier_tasks for name in images_of(task)}
     return current | (earlier - {image.name for image in stored})

@@ -511,6 +511,11 @@ NAMESPACE_DATA: Final = _register_for_tasks(
     has_suffixed_root,
     fields=("Stack.directory_suffix", "Stack.has_earlier_data", "HandOverDataRequest.stack"),
 )
+RECORDED_REVISIONS: Final = _register(
+    "recorded-revisions",
+    "record a command in a stack's history",
+    fields=("RevisionOutcome.REVISION_OUTCOME_RECORDED",),
+)
 RISK_CONSENT: Final = _register("risk-consent", "refuse a change that has a risk")
 
 RELEASE_0_7: Final = frozenset({

@@ -27,7 +27,8 @@ LISTED_MAX: Final = 8
 """How many findings, and how many objects of one code, a refusal names."""
 _STOP_A_ROLLBACK: Final = frozenset({
     "ConcurrentWriters", "DataDirectoryChanged", "InitialPasswordChanged", "MajorVersionChanged",
-    "MountMoved", "OldVersionOnChangedData", "PortExposed", "RouteExposed", "StartsEmpty",
+    "MountMoved", "OldValueReturns", "OldVersionOnChangedData", "PortExposed", "RouteExposed",
+    "StartsEmpty",
 })  # fmt: skip
 _STOP_KUBERNETES: Final = frozenset({"LeftoversGetMember"})
 _ADDED_BY_A_RELEASE: Final = frozenset(

@@ -12,6 +12,7 @@ RISKS: Final = {
     "MigrationIncomplete": "A migration is interrupted or skipped.",
     "MountMoved": "Data is mounted at another path than the program uses.",
     "NoRestorePoint": "The backup before an upgrade has failed.",
+    "OldValueReturns": "A variable, a secret or a config gets a value that had been replaced.",
     "OldVersionOnChangedData": "An earlier version starts on data that may have been converted.",
     "PortExposed": "A port becomes reachable despite an earlier restriction.",
     "RemovedWithData": "A service is removed, and nothing uses its data afterwards.",

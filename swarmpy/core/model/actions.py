@@ -17,6 +17,7 @@ from swarmpy.pb.objects_pb2 import (
     RevisionOutcome,
     RolloutStatus,
     Service,
+    StackRevision,
     StackRollback,
     Task,
     Verdict,
@@ -472,6 +473,13 @@ class SetRevisionOutcome:
 
 
 @dataclass(frozen=True, slots=True)
+class AddRecord:
+    """Add a revision that says what a stack runs. The store gives it its id and its number."""
+
+    revision: StackRevision
+
+
+@dataclass(frozen=True, slots=True)
 class DeleteRow:
     """Delete an object other than a task, such as a removed service that has no tasks left."""
 
@@ -514,6 +522,7 @@ type Action = (
     | SetRestrictedParts
     | SetTaskPrefixes
     | SetStackRevision
+    | AddRecord
     | ProveRevision
     | JoinRelease
     | CreateRun

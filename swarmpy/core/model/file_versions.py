@@ -12,7 +12,7 @@ The spec of a Kubernetes workload does not follow. Each of its pods records the 
 the newest when it is assigned to a node.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from swarmpy.core.model.pod import all_containers
@@ -85,6 +85,18 @@ def same_content(spec: ConfigSpec | SecretSpec, other: ConfigSpec | SecretSpec) 
         dict(other.entries),
         dict(other.labels),
     )
+
+
+def undoes_rotation[R: (Config, Secret)](
+    spec: ConfigSpec | SecretSpec, versions: Sequence[R]
+) -> bool:
+    """Return whether a spec has an earlier content of a family that a command has changed."""
+    newest = newest_of(versions)
+    if newest is None or same_content(newest.spec, spec):
+        return False
+    # A restore can store a rotated content again, as another version.
+    is_rotated = any(one.is_rotated and same_content(one.spec, newest.spec) for one in versions)
+    return is_rotated and any(same_content(one.spec, spec) for one in versions)
 
 
 def contents(spec: ConfigSpec | SecretSpec) -> dict[str, bytes]:

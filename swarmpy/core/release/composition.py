@@ -1,11 +1,11 @@
-"""Says what a stack runs, which no single revision describes after a partial rollback.
+"""Combines revisions, for a stack whose workloads do not all run as one of them says.
 
     revision   1                2
     migrate    succeeded        has run, and stays
-    web        succeeded        has crashed, and returned to revision 1
+    web        succeeded        has not started yet, or has returned to revision 1
 
-A `Release` is a revision with the workloads that run as an earlier one describes them. Restore
-points record it, and restores deploy it.
+A `Composition` is a revision with the workloads that run as an earlier one describes them. A
+restore point has one if it was made during an update, or by release 0.7 after a rollback.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -28,35 +28,35 @@ from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Revision, Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
 
 
-class Release(NamedTuple):
+class Composition(NamedTuple):
     revision: StackRevision
     returned: Mapping[str, int]
     """As `StackRollback.restored`: a workload -> the number of the revision that describes it."""
 
 
-def reported_release(revision: StackRevision, revisions: Sequence[StackRevision]) -> Release:
+def reported_release(revision: StackRevision, revisions: Sequence[StackRevision]) -> Composition:
     """Return what ran after a revision and its automatic rollback. `revisions` are oldest first."""
-    return _simplified(Release(revision, _reported(revision)), revisions)
+    return _simplified(Composition(revision, _reported(revision)), revisions)
 
 
-def current_release(revisions: Sequence[StackRevision], state: StackState) -> Release:
+def current_release(revisions: Sequence[StackRevision], state: StackState) -> Composition:
     """Return what a stack's data belongs to now. The revision is empty without a history.
 
     A service's version that has not succeeded counts once it has started a task, which may have
     converted the data, and until it is rolled back. That of a restore counts at once.
     """
     if not revisions:
-        return Release(StackRevision(), {})
+        return Composition(StackRevision(), {})
     newest = revisions[-1]
     returned = _reported(newest)
     for name, service in state.services.items():
         source = _source_of_service(service, revisions, state)
         if name not in returned and source != newest.number:
             returned[name] = source
-    return _simplified(Release(newest, returned), revisions)
+    return _simplified(Composition(newest, returned), revisions)
 
 
-def as_revision(release: Release, revisions: Sequence[StackRevision]) -> StackRevision:
+def as_revision(release: Composition, revisions: Sequence[StackRevision]) -> StackRevision:
     """Return a revision that deploys a release: each workload with its own images and files.
 
     Raises:
@@ -79,7 +79,7 @@ def as_revision(release: Release, revisions: Sequence[StackRevision]) -> StackRe
     workloads.sort(key=lambda item: -item[1].number)
     for _, source in workloads:
         _add_missing_objects(composed, source)
-    _choose_digests(composed, workloads)
+    choose_digests(composed, [(spec, source.image_digests) for spec, source in workloads])
     for kind in REFERENCES:
         _choose_files(composed, workloads, kind)
     return composed
@@ -130,7 +130,7 @@ def _started_versions(service: Service, state: StackState) -> Iterator[Revision]
         yield state.verdicts.get((name, number), Revision())
 
 
-def _simplified(release: Release, revisions: Sequence[StackRevision]) -> Release:
+def _simplified(release: Composition, revisions: Sequence[StackRevision]) -> Composition:
     """Return an earlier revision alone, if everything that differs from it has returned to it."""
     numbers = set(release.returned.values())
     sources = [row for row in revisions if row.number in numbers]
@@ -138,7 +138,7 @@ def _simplified(release: Release, revisions: Sequence[StackRevision]) -> Release
         return release
     staying = workloads_of(release.revision.spec).keys() - release.returned.keys()
     is_whole = all(_version(release.revision, x) == _version(sources[0], x) for x in staying)
-    return Release(sources[0], {}) if is_whole else release
+    return Composition(sources[0], {}) if is_whole else release
 
 
 def _version(revision: StackRevision, name: str) -> tuple[object, ...]:
@@ -170,14 +170,14 @@ def _add_missing_objects(composed: StackRevision, source: StackRevision) -> None
                 getattr(composed, f"{kind}_ids").append(ids[file.name])
 
 
-def _choose_digests(
-    composed: StackRevision, workloads: Sequence[tuple[ServiceSpec, StackRevision]]
+def choose_digests(
+    composed: StackRevision, workloads: Sequence[tuple[ServiceSpec, Mapping[str, str]]]
 ) -> None:
     """A revision has one digest for a tag. A workload that ran another gets it in its image."""
     chosen: dict[str, str] = {}
-    for spec, source in workloads:
+    for spec, digests in workloads:
         for container in all_containers(spec.task):
-            digest = source.image_digests.get(container.image, "")
+            digest = digests.get(container.image, "")
             if not digest:
                 continue
             first = chosen.setdefault(container.image, digest)

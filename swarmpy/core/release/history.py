@@ -1,17 +1,22 @@
 """Stack revision history: stores deployed specs and restores them for a rollback.
 
+A release is a revision that was deployed, and gets an outcome. Any other revision is a record of
+what a command or an automatic rollback has left. Only releases take part in rollbacks.
+
 A revision does not copy file contents. It refers to the config and secret versions that hold them.
 """
 
 import hashlib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from typing import Any
 
 from swarmpy.core.model.service import PROBATION_MS, phase
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
+    REVISION_KIND_DEPLOYMENT,
     REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_RECORDED,
     REVISION_OUTCOME_SUCCEEDED,
     REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
@@ -24,7 +29,23 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec, ServiceSpec, StackSpec
 
 REVISIONS_KEPT = 10
-"""Per stack. Each one retains a spec and the versions of its files."""
+"""A stack keeps this many deployments, other releases and records. Each retains its files."""
+
+
+def is_release(revision: StackRevision) -> bool:
+    return revision.outcome != REVISION_OUTCOME_RECORDED
+
+
+def releases_in(revisions: Iterable[StackRevision]) -> list[StackRevision]:
+    return list(filter(is_release, revisions))
+
+
+def release_at(revisions: Sequence[StackRevision], number: int) -> StackRevision | None:
+    """Return the release with this number, or the one after which that record was written."""
+    row = next((row for row in revisions if row.number == number), None)
+    if row is None or is_release(row):
+        return row
+    return next((one for one in revisions if one.number == row.previous_release), None)
 
 
 def new_stack_revision(
@@ -106,13 +127,15 @@ def has_changed(revision: StackRevision, name: str, version: int) -> bool:
 def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     """Return the newest good revision that differs from the current one and has not failed since.
 
-    `revisions` are a stack's, the oldest first.
+    `revisions` are a stack's releases, the oldest first.
     """
     for index in reversed(range(len(revisions) - 1)):
         revision, later = revisions[index], revisions[index + 1 :]
         if not is_good(revision) or revision.rolled_back:
             continue
-        is_current = is_same_deployment(revision, revisions[-1])
+        # A rollback differs from its source if it has kept later values.
+        is_source = revision.number == revisions[-1].source_revision
+        is_current = is_source or is_same_deployment(revision, revisions[-1])
         if not is_current and not _has_failed_since(revision, later):
             return revision
     return None
@@ -136,7 +159,8 @@ def mark_rolled_back(revisions: Sequence[StackRevision], number: int) -> None:
 def describe_outcome(revision: StackRevision) -> str:
     mark = "undone by a user" if revision.rolled_back else ""
     summary = "" if is_good(revision) else revision.rollback.summary
-    return "; ".join(filter(None, (mark, revision.outcome_message, summary)))
+    restores = (f"then {one.reason}" for one in revision.restores)
+    return "; ".join(filter(None, (mark, revision.outcome_message, summary, *restores)))
 
 
 def as_shown(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:
@@ -152,21 +176,6 @@ def as_shown(revision: StackRevision, revisions: Sequence[StackRevision]) -> Sta
     shown = deepcopy(revision)
     shown.outcome = REVISION_OUTCOME_SUCCEEDED
     return shown
-
-
-def history_lines(revisions: Sequence[StackRevision]) -> Iterator[StackRevision]:
-    """Yield each revision `as_shown`, and then a line for each restore that has kept it."""
-    for row in revisions:
-        yield as_shown(row, revisions)
-        for restore in row.restores:
-            yield StackRevision(
-                number=row.number,
-                spec=row.spec,
-                created_at_ms=restore.at_ms,
-                deployed_by=restore.user,
-                reason=restore.reason,
-                outcome=REVISION_OUTCOME_SUCCEEDED,
-            )
 
 
 def is_same_deployment(a: StackRevision, b: StackRevision) -> bool:
@@ -189,17 +198,15 @@ def _as_before_0_6(revision: StackRevision) -> StackRevision:
 
 def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
     """Return the revisions to delete: the old ones, except those that a rollback may need."""
-    needed = [rollback_target(revisions), next(filter(is_good, reversed(revisions)), None)]
-    kept = {revision.number for revision in needed if revision is not None}
-    kept.update(
-        number for row in revisions[-REVISIONS_KEPT:] for number in row.rollback.restored.values()
-    )
-    newest = revisions[-1].number
-    return [
-        revision
-        for revision in revisions
-        if revision.number <= newest - REVISIONS_KEPT and revision.number not in kept
-    ]
+    releases = releases_in(revisions)
+    deployments = [row for row in releases if row.kind == REVISION_KIND_DEPLOYMENT]
+    others = [row for row in releases if row.kind != REVISION_KIND_DEPLOYMENT]
+    records = [row for row in revisions if not is_release(row)]
+    recent = [row for group in (deployments, others, records) for row in group[-REVISIONS_KEPT:]]
+    needed = [rollback_target(releases), next(filter(is_good, reversed(releases)), None)]
+    kept = {row.number for row in (*recent, *needed) if row is not None}
+    kept.update(number for row in recent for number in row.rollback.restored.values())
+    return [row for row in revisions if row.number not in kept]
 
 
 def is_good(revision: StackRevision) -> bool:

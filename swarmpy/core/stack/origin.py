@@ -6,7 +6,12 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, DeploymentOrigin, StackRevision
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_RECORDED,
+    DeploymentOrigin,
+    StackRevision,
+)
 
 ORIGIN_MAX_BYTES = 64 << 10
 COMMIT_PATTERN = "[0-9a-f]{40}|[0-9a-f]{64}"
@@ -64,9 +69,10 @@ def is_rejected(revision: StackRevision) -> bool:
 
 
 def running_revision(revisions: Sequence[StackRevision]) -> StackRevision | None:
-    """Return the newest revision that has an origin, and has neither failed nor been undone."""
+    """Return the newest release that has an origin, and has neither failed nor been undone."""
     for row in reversed(revisions):
-        if row.HasField("origin") and not is_rejected(row):
+        is_record = row.outcome == REVISION_OUTCOME_RECORDED
+        if row.HasField("origin") and not (is_record or is_rejected(row)):
             return row
     return None
 

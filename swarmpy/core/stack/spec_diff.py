@@ -63,7 +63,7 @@ def _diff_maps(old: Any, new: Any, names: Mapping[str, str], path: str) -> Itera
 
 
 def _diff_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
-    before, after = _by_name(old, names), _by_name(new, names)
+    before, after = items_by_key(old, names), items_by_key(new, names)
     for key in {**before, **after}:
         if key in before and key in after:
             if before[key] != after[key]:
@@ -73,7 +73,7 @@ def _diff_lists(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iter
         yield FieldChange(field=f"{path}[{key}]", before=texts[0], after=texts[1])
 
 
-def _by_name(items: Any, names: Mapping[str, str]) -> dict[str, Message]:
+def items_by_key(items: Any, names: Mapping[str, str] = frozendict()) -> dict[str, Message]:
     """Return the items by name, or by index if their names are missing or not unique."""
     keys = list(map(_item_key, items))
     if "" in keys or len({*keys}) < len(keys):

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.images import repository_of
+from swarmpy.core.release.values import Replacement
 from swarmpy.core.storage.directories import is_database
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference
@@ -63,12 +64,25 @@ def changed_passwords(old: Version, new: Version, data_paths: Iterable[str]) -> 
     paths = [path for path in data_paths if is_database(old.task, path)]
     if not paths:
         return
+    yield from (variable for variable, _, _ in _changes(old, new, paths))
+
+
+def replaced_passwords(old: Version, new: Version) -> Iterator[Replacement]:
+    """Yield the passwords that change, whether or not the database has data."""
+    paths = [mount.target for one in old.task.containers for mount in one.mounts]
+    for variable, was, now in _changes(old, new, [x for x in paths if is_database(old.task, x)]):
+        yield Replacement(variable, *(one.decode(errors="surrogateescape") for one in (was, now)))
+
+
+def _changes(
+    old: Version, new: Version, paths: Sequence[str]
+) -> Iterator[tuple[str, bytes, bytes]]:
     for before, after in zip(old.task.containers, new.task.containers, strict=False):
         for names in _passwords_of(before, paths):
             _, old_value = _password(old, before, names)
             variable, new_value = _password(new, after, names)
             if old_value and new_value is not None and new_value != old_value:
-                yield variable
+                yield variable, old_value, new_value
 
 
 def _passwords_of(container: ContainerSpec, paths: Sequence[str]) -> Iterator[Sequence[str]]:

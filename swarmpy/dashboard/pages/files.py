@@ -142,7 +142,7 @@ def _offers(kind: str, row: Config | Secret, model: Json) -> Iterator[Offer]:
     effect = "Services that use it get the new version, by default with a rolling update."
     is_declared = bool(stack) and not row.standalone
     if is_declared:
-        effect += " Change its source too, or the next deployment from there restores the old one."
+        effect += " Change its source too, because a deployment with the old content is refused."
     current = contents(row.spec) if isinstance(row, Config) else {}
     yield Offer(
         f"update_{kind}",

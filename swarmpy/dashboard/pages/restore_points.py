@@ -152,6 +152,7 @@ async def restore_plan(ctx: ViewContext) -> AsyncGenerator[Json]:
             "point": planned.point_id,
             "data_only": data_only,
             "obstacles": "; ".join(plan.obstacles),
+            "base_revision": plan.base_revision,
         },
         _needed_to_restore(name),
         confirm=loss,
@@ -175,7 +176,11 @@ async def restore(client: Client, params: Params) -> Json:
     """Start a restore, unless it has obstacles that the user has not seen and accepted."""
     name = params.confirmed("name")
     request = partial(
-        client.restore_stack, name, params.reference("point"), data_only=params.flag("data_only")
+        client.restore_stack,
+        name,
+        params.reference("point"),
+        data_only=params.flag("data_only"),
+        base_revision=params.number("base_revision", 0),
     )
     obstacles = "; ".join((await request(dry_run=True)).obstacles)
     if obstacles != params.text("obstacles", ""):

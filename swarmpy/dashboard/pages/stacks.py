@@ -20,6 +20,8 @@ from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.objects_pb2 import (
+    REVISION_KIND_AUTOMATIC,
+    REVISION_OUTCOME_FAILED,
     Service,
     Stack,
     StackRevision,
@@ -206,7 +208,7 @@ def _changes(ctx: ViewContext, before: StackRevision, after: StackRevision) -> l
 async def history(ctx: ViewContext) -> Json:
     """List a stack's revisions, newest first, each with its differences from the one before."""
     name = ctx.state.stack(ctx.params.text("id")).name
-    revisions = await ctx.client.stack_revisions(name)
+    revisions = await ctx.client.stack_revisions(name, with_records=True)
     models = []
     for before, revision in zip([None, *revisions], revisions, strict=False):
         offer = Offer(
@@ -214,24 +216,25 @@ async def history(ctx: ViewContext) -> Json:
             "Roll back",
             {"name": name, "revision": revision.number},
             needed_to_deploy(name),
-            confirm=f"The stack returns to revision {revision.number}, including its configs and "
-            "secrets. Objects that were added since are removed.",
+            confirm=f"The stack returns to revision {revision.number}, with its configs. "
+            "Objects that were added since are removed. Databases keep their passwords.",
             danger=True,
         )
-        is_current = revision is revisions[-1]
-        reasons = (revision.reason, *(one.reason for one in revision.restores))
+        is_newest = revision is revisions[-1]
         outcome = as_shown(revision, revisions).outcome
         models.append(
             {
                 "number": revision.number,
                 "at_ms": revision.created_at_ms,
-                "by": revision.deployed_by,
+                "by": "SwarmPy"
+                if revision.kind == REVISION_KIND_AUTOMATIC
+                else revision.deployed_by,
                 "origin": describe_origin(revision.origin),
-                "reason": "; then ".join(filter(None, reasons)),
-                "current": is_current,
+                "reason": revision.reason,
+                "current": is_newest and outcome != REVISION_OUTCOME_FAILED,
                 "outcome": outcome_status(outcome, describe_outcome(revision)),
                 "changes": before and _changes(ctx, before, revision),
-                "offers": await permitted(ctx, name, [] if is_current else [offer]),
+                "offers": await permitted(ctx, name, [] if is_newest else [offer]),
             }
         )
         await ctx.clock.sleep(0)
@@ -263,10 +266,13 @@ async def roll_back(client: Client, params: Params) -> Json:
     name, revision = params.reference("name"), params.number("revision")
     if not revision:
         raise InvalidInput("invalid parameter 'revision': revisions count from 1")
-    await client.rollback_stack(
+    response = await client.rollback_stack(
         name, revision, reason=f"rolled back to revision {revision}", migration_timeout_s=0
     )
-    return {"message": f"Rolling back {name} to revision {revision}"}
+    message = f"Rolling back {name} to revision {revision}"
+    if response.revision > response.base_revision:
+        message += f". To undo that, roll back to revision {response.revision - 1}"
+    return {"message": message}
 
 
 async def remove(client: Client, params: Params) -> Json:

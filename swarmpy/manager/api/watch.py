@@ -296,6 +296,7 @@ class WatchFilter:
             change = WatchChange(stack_revision=row)
             change.stack_revision.ClearField("spec")
             change.stack_revision.ClearField("removed")
+            change.stack_revision.ClearField("stored_values")
             return change
         if table == "secrets":
             row = without_data(row)

@@ -43,7 +43,7 @@ from swarmpy.manager.api.workloads.stop import targets
 from swarmpy.manager.auth.admission import TABLES as ADMITTED_TABLES
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.auth.service_accounts import account_with_id, sso_account
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of, revisions_of
 from swarmpy.manager.queries.event_owners import subject_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -356,9 +356,10 @@ def _for_deploy(view: View, request: DeployStackRequest) -> Iterator[AccessQuest
         yield AccessQuestion(
             verb="create", resource="persistentvolumeclaims/backup", namespace=name
         )
-    revisions = [] if stack_id is None else revisions_of(view, stack_id)
+    revisions = [] if stack_id is None else releases_of(view, stack_id)
     if request.revision:
-        spec = next((row.spec for row in revisions if row.number == request.revision), StackSpec())
+        stored = revisions_of(view, stack_id or "")
+        spec = next((row.spec for row in stored if row.number == request.revision), StackSpec())
     previous = revisions[-1].spec if revisions else StackSpec()
     is_pruned = pruned_by_deployment(spec, previous)
     for table in NOT_IN_COMPOSE:

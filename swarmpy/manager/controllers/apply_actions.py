@@ -12,6 +12,7 @@ from swarmpy.core.container.images import digests_for
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import (
     Action,
+    AddRecord,
     AdoptTask,
     AllocateBalancer,
     AllocatePorts,
@@ -85,6 +86,7 @@ from swarmpy.manager.controllers.task_preparation import (
 )
 from swarmpy.manager.deploy.history.probation import set_rollback_target
 from swarmpy.manager.deploy.history.service_revisions import revert_to_revision, store_verdict
+from swarmpy.manager.deploy.history.stored import add_revision
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.event_owners import set_owners
 from swarmpy.manager.queries.volumes import volume_finder
@@ -118,7 +120,7 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 _assign(tx, action.task_id, action.node_id, hostnames, ids, now_ms)
             case CreateTask():
                 creator.create(action.task)
-            case CreateRun() | RecordEvent() | BindVolume():
+            case CreateRun() | RecordEvent() | BindVolume() | AddRecord():
                 _create(tx, action, ids)
             case RecordSchedule():
                 _record_schedule(tx, action)
@@ -193,8 +195,13 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 assert_never(action)
 
 
-def _create(tx: Transaction, action: CreateRun | RecordEvent | BindVolume, ids: IdSource) -> None:
+def _create(
+    tx: Transaction, action: CreateRun | RecordEvent | BindVolume | AddRecord, ids: IdSource
+) -> None:
     match action:
+        case AddRecord(revision):
+            revision.id = ids.new_id()
+            add_revision(tx, revision)
         case CreateRun(run):
             tx.services.create(_with_id(run, ids))
             tx.cron_jobs.check(run.cron_job_id)

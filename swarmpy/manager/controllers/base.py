@@ -118,7 +118,8 @@ class Controller(ABC):
     """The tables that the controller watches."""
     kubernetes: KubernetesBackend | None = None
     ask_nodes: Callable[[Survey], Awaitable[None]] | None = None
-    """The leader sets both before `run`."""
+    leader_id: str = ""
+    """The leader sets these three before `run`."""
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         self.store = store

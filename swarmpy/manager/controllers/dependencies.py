@@ -20,7 +20,7 @@ from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import tasks_of
 from swarmpy.manager.deploy.history.service_revisions import verdict_of
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
@@ -88,7 +88,7 @@ class DependencyController(Controller):
         status = service.dependencies
         is_new = service.spec.depends_on and status.met_version != service.spec_version
         if (is_new or status.after_stop) and not _is_stopping(view, service):
-            newest = revisions_of(view, service.stack_id)[-1:]
+            newest = releases_of(view, service.stack_id)[-1:]
             actions += record_dependencies(
                 service,
                 find,

@@ -29,6 +29,7 @@ from swarmpy.manager.controllers.retirement import RetirementController
 from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
+from swarmpy.manager.controllers.stack_records import StackRecordController
 from swarmpy.manager.controllers.stop import StopController
 from swarmpy.manager.controllers.verdicts import VerdictController
 from swarmpy.manager.storage.anonymous import AnonymousVolumeController
@@ -65,6 +66,7 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     StackReaper,
     VerdictController,
     StackOutcomeController,
+    StackRecordController,
     RetirementController,
     VolumeController,
     DataLocator,

@@ -35,7 +35,8 @@ from swarmpy.manager.deploy.history.route_versions import (
     has_restrictions,
     route_changes,
 )
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of, verdicts_of
+from swarmpy.manager.deploy.history.stack_revisions import verdicts_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder
@@ -77,7 +78,7 @@ def awaits_successor(view: View, service: Service) -> bool:
     """
     if not service.retiring_ports:
         return False
-    if not (revisions := revisions_of(view, service.stack_id)):
+    if not (revisions := releases_of(view, service.stack_id)):
         return False
     newest, name = revisions[-1], service.spec.name
     if is_restored(service):
@@ -158,7 +159,7 @@ class RetirementController(Controller):
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         self._version_dependent.discard(key)
-        if not (revisions := revisions_of(view, key)):
+        if not (revisions := releases_of(view, key)):
             return NO_ACTION
         if has_restrictions(revisions) or has_changed_rewrites(revisions):
             self._version_dependent.add(key)

@@ -19,7 +19,8 @@ from swarmpy.core.release.rollback.target import RollbackTarget
 from swarmpy.core.release.verdict import Assessment
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.verdicts import OpenKeyController
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of, verdicts_of
+from swarmpy.manager.deploy.history.stack_revisions import state_of, verdicts_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.deploy.rollback.removed_services import is_successor
 from swarmpy.manager.deploy.rollback.restoration import Attempt, Part, Restoration, Restorer
 from swarmpy.manager.queries.volumes import volume_finder
@@ -84,7 +85,7 @@ class StackOutcomeController(OpenKeyController):
         return wanted
 
     def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
-        stored = revisions_of(view, key)
+        stored = releases_of(view, key)
         if not (stored and is_open(stored[-1])):
             self._attempts.pop(key, None)
         if not stored:

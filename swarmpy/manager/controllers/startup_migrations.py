@@ -3,7 +3,7 @@
 from swarmpy.core.container.images import images_of
 from swarmpy.core.update.migrations import may_migrate_database, migration_time_s
 from swarmpy.manager.deploy.history.service_revisions import verdict_of
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.images.queries import images_of_task
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Service, Task
@@ -34,5 +34,5 @@ def _has_built_image(view: View, service: Service, task: Task) -> bool:
     """A build, also one from Git, is pushed to the swarm unless it names a registry."""
     if images_of_task(view, task):
         return True
-    newest = revisions_of(view, service.stack_id)[-1:]
+    newest = releases_of(view, service.stack_id)[-1:]
     return any(image in row.spec.built_images for row in newest for image in images_of(task.spec))

@@ -42,6 +42,7 @@ from swarmpy.manager.deploy.earlier_data import withheld_data
 from swarmpy.manager.deploy.history import stack_revisions
 from swarmpy.manager.deploy.history.route_versions import route_changes
 from swarmpy.manager.deploy.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.deploy.node_images import kept_digests, node_digests
 from swarmpy.manager.deploy.request_kinds import WholeFile, kind_of
 from swarmpy.manager.deploy.stack_changes import StackChanges
@@ -135,7 +136,7 @@ class ApiCall:
     def record(self, tx: Transaction, result: DeployStackResponse) -> None:
         """Store nothing, because the stack's revision is the only record."""
         request = self.request
-        revisions = stack_revisions.revisions_of(tx.view, result.stack.id)
+        revisions = releases_of(tx.view, result.stack.id)
         self.consent = deployment_consent(request, revisions, result.fail_on)
         if request.dry_run:
             self.findings += confirmations(tx, request, self.ctx.git_backend)
@@ -203,7 +204,7 @@ async def _check_as_author(ctx: ManagerContext, intent: Intent) -> None:
     """
     request, view = intent.request, ctx.store.view
     stacks = view.stacks.by("name", request.spec.name)
-    revisions = [row for one in stacks for row in stack_revisions.revisions_of(view, one.id)]
+    revisions = [row for one in stacks for row in releases_of(view, one.id)]
     author = stack_revisions.source_author(request, revisions)
     if not author.user:
         return
@@ -261,6 +262,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     stack = changes.ensure_stack(spec.name)
     index = stack_revisions.index(tx.view, stack.id)
     _check_index(spec.name, index, intent.check_index)
+    recorded, spec = intent.kind.with_later_changes(tx.view, stack.id, spec)
     planned = _apply(changes, stack, spec, digests, intent)
     for finding in withheld_data(tx, stack, binds):
         warn(finding)
@@ -269,7 +271,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         warn_of_stored_values(tx.view, request, ctx.git_backend)
     if intent.point is not None:
         record_point(tx, intent.point)
-    recorded = spec if binds is None else without_node_ids(spec)
+    recorded = recorded if binds is None else without_node_ids(recorded)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     apply_actions(tx, route_changes(tx, stack.id), ctx.ids, ctx.now_ms)
     record_directories(tx, spec.name, binds, planned.remove_services)
@@ -285,7 +287,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     stack = record_colocation(tx, stack.id, spec, preview)
     is_needed = request.dry_run or may_change_order(planned)
     forecasts = forecast_tasks(tx, stack, planned, preview, ctx.now_ms) if is_needed else []
-    revisions = stack_revisions.revisions_of(tx.view, stack.id)
+    revisions = releases_of(tx.view, stack.id)
     add_masked_fields(planned.changes, values_to_hide(tx.view, spec.name, ctx.git_backend))
     return DeployStackResponse(
         stack=stack,
@@ -412,7 +414,7 @@ def _apply(
     """Write a deployment's changes, and report their findings, except those of mounts."""
     tx, view = changes.tx, changes.tx.view
     request, kind = intent.request, intent.kind
-    revisions = stack_revisions.revisions_of(view, stack.id)
+    revisions = releases_of(view, stack.id)
     previous = revisions[-1].spec if revisions else StackSpec()
     spec, pruning = kind.scope(view, stack.id, whole, _take_ownership(tx, stack, whole, previous))
     warnings = [

@@ -28,7 +28,7 @@ from swarmpy.core.storage.writers import shared_source
 from swarmpy.errors import StateConflict
 from swarmpy.manager.api.workloads.stop import targets, workloads_in
 from swarmpy.manager.deploy.history.service_revisions import verdict_of
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest, SetStoppedRequest, StackChange
@@ -60,7 +60,7 @@ def narrowed(request: DeployStackRequest) -> DeployStackRequest:
 
 
 def _last_revision(view: View, stack: str) -> StackRevision:
-    rows = [row for one in view.stacks.by("name", stack) for row in revisions_of(view, one.id)]
+    rows = [row for one in view.stacks.by("name", stack) for row in releases_of(view, one.id)]
     return rows[-1] if rows else StackRevision()
 
 
@@ -90,7 +90,7 @@ def whole_stack(view: View, part: StackSpec) -> StackSpec:
 
 def _apply_rollback(view: View, last: StackRevision, spec: StackSpec) -> None:
     """Give the spec of a revision the cron jobs and the routes that a rollback has left."""
-    running = rollback_spec(last, revisions_of(view, last.stack_id))
+    running = rollback_spec(last, releases_of(view, last.stack_id))
     del spec.cron_jobs[:], spec.routes[:]
     spec.cron_jobs.extend(running.cron_jobs)
     for route in running.routes:

@@ -7,8 +7,10 @@ from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.findings.catalogue.storage import NAMESPACE_VOLUMES_KEPT
+from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import dependency_wait, is_job, reports_rollback, runs_to_completion
 from swarmpy.core.model.volumes import is_derived
+from swarmpy.core.release.history import file_ids
 from swarmpy.core.routes.hosts.host_claims import patterns_of
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
@@ -39,6 +41,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.deploy.deferred_removal import Deferral
 from swarmpy.manager.deploy.history.probation import continue_probation
 from swarmpy.manager.deploy.history.service_revisions import record_revision, reopen_verdict
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.deploy.rollback.restoration import Restoration
 from swarmpy.manager.deploy.volume_removal import remove_stack_volumes
 from swarmpy.manager.events import record_user_action
@@ -139,6 +142,8 @@ class StackChanges:
             planned = with_restarts(planned, stored, tasks_of, digests)
         for service_id, _ in () if reruns.verdict_of else planned.update_services:
             reject_if_stopped(self.tx.view.services.get(service_id))
+        if not reruns.verdict_of:
+            _mark_rotations(self.tx.view, stack_id, planned)
         deferral = Deferral(self.tx, spec, stack_id, planned, is_wanted=defer_removal)
         _write(self.ctx, self.tx, deferral.immediate, stack_id, self.reason, digests)
         deferral.write(self.ctx.ids)
@@ -255,6 +260,14 @@ class StackChanges:
     def _plan(self, spec: StackSpec, stack_id: str, pruning: Pruning) -> StackPlan:
         current = current_state(self.tx.view, spec, stack_id, pruning, self.created_networks)
         return plan(spec, stack_id, current, self.ctx.ids.new_id, pruning.accepts)
+
+
+def _mark_rotations(view: View, stack_id: str, planned: StackPlan) -> None:
+    """Mark the versions that a command creates of the files which a deployment has declared."""
+    for kind, rows in (("config", planned.create_configs), ("secret", planned.create_secrets)):
+        for row in rows:
+            releases = releases_of(view, stack_id)
+            row.is_rotated = any(family_of(row) in file_ids(one, kind) for one in releases)
 
 
 def _mark_removing(tx: Transaction, planned: StackPlan) -> None:

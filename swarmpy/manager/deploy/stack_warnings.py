@@ -26,7 +26,7 @@ from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.route_status import rivals_of
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -188,7 +188,7 @@ def check_migrations(
         InUse: it has to wait for one.
         StateConflict: a deployment that was requested later has been applied while it waited.
     """
-    for newer in revisions_of(view, stack_id) if request.waiting_since_ms else ():
+    for newer in releases_of(view, stack_id) if request.waiting_since_ms else ():
         if request.waiting_since_ms < (newer.requested_at_ms or newer.created_at_ms):
             raise StateConflict(
                 f"nothing was deployed: the newer revision {newer.number} superseded this "

@@ -7,7 +7,7 @@ from swarmpy.core.model.volumes import data_kind, mounted_volumes
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.errors import InUse
 from swarmpy.manager.api.volumes import mark_volume_removing, users_of
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.stack_ownership import foreign_objects
 from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Volume
 from swarmpy.store.transaction import Transaction
@@ -41,7 +41,7 @@ def remove_stack_volumes(tx: Transaction, stack: Stack) -> None:
 
 def _volumes_of_latest_file(view: View, stack: Stack, own: Collection[Workload]) -> list[Volume]:
     """Return its named volumes, its services' anonymous ones, and the records of host paths."""
-    revisions = revisions_of(view, stack.id)
+    revisions = releases_of(view, stack.id)
     if revisions:
         tasks = {name: one.task for name, one in workloads_of(revisions[-1].spec).items()}
     else:

@@ -8,7 +8,7 @@ from swarmpy.core.container.images import images_of
 from swarmpy.core.model.service import is_restored
 from swarmpy.core.stack.git_source import live_commit, live_revision, title
 from swarmpy.errors import Conflict, InvalidInput, StateConflict
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.git.rollbacks import runs_version
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import (
@@ -28,7 +28,7 @@ def rebuild_target(view: View, source: GitSource) -> GitCommit:
         InvalidInput: it consists of Kubernetes manifests.
     """
     name = source.name
-    revisions = revisions_of(view, source.stack_id)
+    revisions = releases_of(view, source.stack_id)
     if any(
         x.outcome == REVISION_OUTCOME_IN_PROGRESS or x.rollback.is_running for x in revisions[-1:]
     ):

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from swarmpy.core.container.images import digests_for, images_of
 from swarmpy.core.release.history import has_same_manifest
 from swarmpy.core.release.verdict import is_same_version
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.pb.git_pb2 import COMMIT_STATE_FAILED, GitCommit, GitSource
 from swarmpy.pb.objects_pb2 import Revision, Service, StackRevision
@@ -27,7 +27,7 @@ def rollback_since(
     view: View, source: GitSource, commit: GitCommit, moved_tags: Collection[str]
 ) -> UserRollback | None:
     """Return what a user has rolled back of a deployed commit, except services with a new image."""
-    revisions = revisions_of(view, source.stack_id)
+    revisions = releases_of(view, source.stack_id)
     own = next((row for row in revisions if row.number == commit.revision), StackRevision())
     rows = view.services.by("stack_id", source.stack_id)
     current = {row.spec.name: row for row in rows if not row.removing}

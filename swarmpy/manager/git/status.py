@@ -21,7 +21,8 @@ from swarmpy.core.stack.git_source import (
 )
 from swarmpy.core.stack.manual_changes import undone_scales
 from swarmpy.core.status.problem import Problem
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of
+from swarmpy.manager.deploy.history.stack_revisions import state_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
     COMMIT_STATE_HELD,
@@ -74,7 +75,7 @@ def services_of(row: KubernetesObject) -> list[str]:
 def with_outcomes(view: View, stored: GitSource, now_ms: int) -> GitSource:
     """Return a copy in which each deployed commit has its current outcome."""
     source = deepcopy(stored)
-    revisions = {row.number: row for row in revisions_of(view, source.stack_id)}
+    revisions = {row.number: row for row in releases_of(view, source.stack_id)}
     last = last_deployed(source)
     for commit in source.commits:
         if commit.unchanged and commit.state == COMMIT_STATE_SUPERSEDED:
@@ -114,7 +115,7 @@ def _assess_objects(view: View, source: GitSource, commit: GitCommit, now_ms: in
 
 def _replacement(view: View, source: GitSource, commit: GitCommit) -> str:
     """Describe the manual deployment or rollback that has replaced a commit, if any."""
-    for row in revisions_of(view, source.stack_id)[-1:]:
+    for row in releases_of(view, source.stack_id)[-1:]:
         if commit.revision and row.number != commit.revision:
             return f"revision {row.number} by {row.deployed_by} replaced it"
     return ""
@@ -142,7 +143,7 @@ def drift(view: View, source: GitSource, *, counts_scale: bool = True) -> str:
         return replacement
     services = view.services.by("stack_id", source.stack_id)
     versions, has_scale = commit.spec_versions, False
-    for row in revisions_of(view, source.stack_id)[-1:] if commit.revision else ():
+    for row in releases_of(view, source.stack_id)[-1:] if commit.revision else ():
         versions, has_scale = row.spec_versions, any(undone_scales(row.spec, row.spec, services))
     current = {row.spec.name: row.spec_version for row in services if not row.removing}
     if names := sorted(name for name in versions if current.get(name) != versions[name]):
@@ -164,7 +165,7 @@ def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
     for commit in all_commits(source):
         commit.content_hash = commit.input_hash = b""
     source.drift = drift(view, source)
-    revisions = revisions_of(view, source.stack_id)
+    revisions = releases_of(view, source.stack_id)
     shown = {row.number: as_shown(row, revisions).outcome for row in revisions}
     for commit in source.commits:
         has_succeeded = shown.get(commit.revision) == REVISION_OUTCOME_SUCCEEDED

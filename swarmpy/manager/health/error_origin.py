@@ -18,7 +18,8 @@ from swarmpy.core.release.rollback.running import (
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.core.update.responses import PROBLEM_SHARE, Window
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of
+from swarmpy.manager.deploy.history.stack_revisions import state_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb.deployment_report_pb2 import RUNNING_VERSION_BOTH, RUNNING_VERSION_NEW
 from swarmpy.pb.objects_pb2 import Service, Task, Verdict
 from swarmpy.store.view import View
@@ -33,7 +34,7 @@ def revision_at_fault(
 
     `reached` are the services that a request may pass. `windows` end with lasting errors.
     """
-    revisions = revisions_of(view, routed.stack_id)
+    revisions = releases_of(view, routed.stack_id)
     if not revisions:
         return 0
     newest, state = revisions[-1], state_of(view, routed.stack_id)
@@ -71,7 +72,7 @@ def with_way_out(view: View, service: Service, problem: Problem) -> Problem:
 
 def revision_of_hang(view: View, service: Service) -> int:
     """Return the stack's newest revision number if the service hung during its probation, or 0."""
-    revisions = revisions_of(view, service.stack_id)
+    revisions = releases_of(view, service.stack_id)
     if not revisions or undo_target(revisions) is None:
         return 0
     newest, hung_ms = revisions[-1], service.unanswered_since_ms
@@ -90,7 +91,7 @@ def way_out(view: View, service: Service, revision_number: int) -> str:
 
     There is no way after a rollback, or once another deployment has followed.
     """
-    revisions = revisions_of(view, service.stack_id)
+    revisions = releases_of(view, service.stack_id)
     if not revisions or revisions[-1].number != revision_number:
         return ""
     newest, state = revisions[-1], state_of(view, service.stack_id)

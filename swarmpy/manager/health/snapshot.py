@@ -11,7 +11,7 @@ from swarmpy.store.view import View
 TABLES: Final = (
     "clusters", "nodes", "stacks", "services", "tasks", "cron_jobs", "load_balancers", "routes",
     "certificates", "secrets", "kubernetes_objects", "volumes", "repositories", "receivers",
-    "revisions", "git_sources", "stack_revisions", "network_policies",
+    "revisions", "git_sources", "stack_revisions", "network_policies", "stack_variables",
 )  # fmt: skip
 
 

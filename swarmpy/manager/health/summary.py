@@ -62,6 +62,7 @@ from swarmpy.manager.health.likely_causes import explain_failures
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.slow_disks import problems_with_disk
 from swarmpy.manager.health.snapshot import Snapshot
+from swarmpy.manager.health.variable_notes import variable_notes
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses
@@ -354,6 +355,7 @@ class _Summary:
                     namespace=namespace, cause=f"volume {name}: {obstacle[0]}", remedy=obstacle[1],
                 )  # fmt: skip
         yield from container_notes(view, filter(self._may_read_workload, view.services))
+        yield from variable_notes(view, self._allows)
         scheduled = view.volumes.by("has_backup", "yes")
         yield from backup_notes(x for x in scheduled if self._may_read("persistentvolumeclaims", x))
         if self._may_list_nodes:

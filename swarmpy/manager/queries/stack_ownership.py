@@ -12,7 +12,7 @@ from swarmpy.core.model.service import STACK_LABEL, is_one_off
 from swarmpy.core.model.volumes import data_kind, mounted_volumes
 from swarmpy.core.stack.objects import NOUNS
 from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.stack_state import STANDALONE_TABLES
 from swarmpy.pb.objects_pb2 import Stack, StackRevision, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -32,7 +32,7 @@ def listed_in(spec: StackSpec) -> set[Key]:
 
 def declared_objects(view: View, stack: Stack) -> dict[Key, list[str]]:
     """Return the existing objects that deployments declared, each with the ids of its rows."""
-    last = next(reversed(revisions_of(view, stack.id)), StackRevision())
+    last = next(reversed(releases_of(view, stack.id)), StackRevision())
     listed, dropped = listed_in(last.spec), set(stack.dropped.ids)
 
     def is_declared(key: Key, row: Any) -> bool:

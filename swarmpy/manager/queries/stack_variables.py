@@ -27,14 +27,20 @@ def variable_names(view: View, stack: str, backend: Callable[[], GitBackend]) ->
     return sorted(names)
 
 
+def stored_values(view: View, stack: str, backend: Callable[[], GitBackend]) -> dict[str, str]:
+    """Return the readable and the write-only variables."""
+    values = dict(readable_values(view, stack))
+    for source in view.git_sources.by("name", stack):
+        if source.secrets.variables:
+            values |= backend().unexpanded_values(source.secrets.variables)
+    return values
+
+
 def values_to_hide(
     view: View, stack: str, backend: Callable[[], GitBackend]
 ) -> list[tuple[str, str]]:
     """Return the names and values of the stored variables, and then those of the replaced ones."""
-    found = sorted(readable_values(view, stack).items())
-    for source in view.git_sources.by("name", stack):
-        if source.secrets.variables:
-            found += sorted(backend().unexpanded_values(source.secrets.variables).items())
+    found = sorted(stored_values(view, stack, backend).items())
     for row in view.stack_variables.by("name", stack):
         found += (one.partition("=")[::2] for one in row.former_values)
     return found

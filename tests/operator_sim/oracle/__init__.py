@@ -17,6 +17,7 @@ from tests.operator_sim.oracle import (
     migrations,
     plans,
     protection,
+    revisions,
     rollbacks,
     serving,
     short_cuts,
@@ -40,7 +41,7 @@ def check(run: Run, cases: Counter[str] | None = None) -> list[Violation]:
     history = History(run)
     promises = (
         data, deployments, protection, migrations, what_if, status, plans, stops, commits, serving,
-        fallback, health, access, rollbacks, short_cuts,
+        fallback, health, access, rollbacks, revisions, short_cuts,
     )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
     judged = [(one, history.excusing_code(one.excuse, one.at_s)) for one in found]

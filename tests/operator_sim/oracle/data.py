@@ -20,7 +20,7 @@ OTHER_DATA = (
     "DirectoryStartsEmpty"
 )
 """What announces that an edit leads to other data."""
-RESTARTS = ("stack-restart", "service-restart", "service-update", "rotate")
+RESTARTS = ("stack-restart", "service-restart", "service-update", "rotate", "env-apply")
 OTHER_COPY = (
     "VolumeSplit DirectorySplit PathSplit PathDataElsewhere PathNotShared PathAwaitsRestart "
     "PathNotBound NodesNotSurveyed"

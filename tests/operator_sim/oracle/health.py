@@ -197,6 +197,7 @@ def _asks_to_stop(period: Period, one: Checked) -> bool:
             "service-restart",
             "rollback",
             "rotate",
+            "env-apply",
             "service-update",
         }
     wanted = period.file.service(one.service.key)

@@ -254,7 +254,7 @@ class History:
             if step.action in {"remove", "remove-volumes"}:
                 revisions = {}
             elif revision and step.stack == STACK:
-                revisions[revision] = file
+                revisions[revision] = state.file if step.action == "env-apply" else file
             after = self._after(state, result, file)
             yield Period(result, results[last], state, after, file, revision)
             state = after
@@ -276,7 +276,8 @@ class History:
             if state.was_stopped and state.file and step.action == "rollback":
                 listed = {one.name for one in state.file.active}
                 stopped |= _announced_as_stopped(result, file) - listed
-            state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
+            scaled = _kept_scales(state, command) if step.action == "rollback" else {}
+            state = replace(state, is_certain=is_certain, scaled=scaled, stopped=stopped)
             return replace(state, file=file, deployed=deployed)
         if step.action in {
             "stack-start",
@@ -293,6 +294,17 @@ class History:
             return replace(state, is_certain=False, drained=drained)
         is_refused = command.exit_code in {1, 2, 6}
         return state if is_refused else _after_command(state, step, result.node)
+
+
+def _kept_scales(state: State, rollback: Command) -> dict[str, int]:
+    """A rollback keeps the counts that commands have set, unless it says otherwise."""
+    deployed = {one.name: one.replicas for one in state.file.active} if state.file else {}
+    undone = " ".join(line.text for line in rollback.lines if "[ScaleUndone]" in line.text)
+    return {
+        name: count
+        for name, count in state.scaled.items()
+        if count != deployed.get(name, count) and not mentions(undone, f"{STACK}_{name}")
+    }
 
 
 def _sent_s(request: Request) -> float:

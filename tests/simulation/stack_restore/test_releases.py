@@ -5,13 +5,20 @@ import asyncio
 import pytest
 
 from swarmpy.core.container.images import digests_for
-from swarmpy.core.release.history import history_lines, rollback_target
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
-from swarmpy.pb.control_pb2 import RollbackServiceRequest
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
+from swarmpy.core.release.history import as_shown, rollback_target
+from swarmpy.errors import StateConflict
+from swarmpy.manager.controllers import stack_records
+from swarmpy.manager.deploy.history.stored import releases_of, revisions_of
+from swarmpy.pb.control_pb2 import (
+    APPLY_MODE_REPLACE,
+    ApplyObjectsRequest,
+    RollbackServiceRequest,
+    ScaleServiceRequest,
+)
+from swarmpy.pb.objects_pb2 import REVISION_KIND_RESTORE, REVISION_OUTCOME_SUCCEEDED
 from swarmpy.pb.restore_points_pb2 import BackupStackRequest
 from swarmpy.rpc.call_warnings import reported_to
-from tests.simulation.stack_restore.site import SETTING, simulate
+from tests.simulation.stack_restore.site import NEW, SETTING, simulate
 
 pytestmark = pytest.mark.slow
 
@@ -88,10 +95,12 @@ def test_a_restore_and_its_undo_return_what_served_after_a_partial_rollback(tmp_
     simulate(scenario, tmp_path, old="")
 
 
-@pytest.mark.parametrize("is_recorded", [True, False])
-def test_a_point_keeps_the_revisions_that_it_needs(tmp_path, monkeypatch, is_recorded):
-    """A point of release 0.6 records and pins only one revision."""
-    if not is_recorded:
+@pytest.mark.parametrize(("release", "kept"), [("0.8", [3]), ("0.7", [1, 2]), ("0.6", [1, 2])])
+def test_a_point_keeps_the_revisions_that_it_needs(tmp_path, monkeypatch, release, kept):
+    """Before 0.8, a rollback added no revision. A point of 0.6 records and pins only one."""
+    if release != "0.8":
+        monkeypatch.setattr(stack_records, "can_record", lambda *_: False)
+    if release == "0.6":
         attempt = "swarmpy.manager.storage.restore_points.attempt"
         monkeypatch.setattr(f"{attempt}.revision_ids", lambda point: {point.revision_id})
         monkeypatch.setattr(
@@ -103,7 +112,8 @@ def test_a_point_keeps_the_revisions_that_it_needs(tmp_path, monkeypatch, is_rec
         point = await site.call("BackupStack", BackupStackRequest(stack="shop"))
         for number in range(12):
             await site.deploy(f"v{number:02}", FILE, image_digests=digest(f"v{number:02}"))
-        assert [row.number for row in revisions_of(site.view, site.stack.id)][:3] == [1, 2, 5]
+        numbers = [row.number for row in revisions_of(site.view, site.stack.id)]
+        assert set(kept) <= set(numbers[:-10])
         await site.restore(point_id=point.id)
         assert web(site) == ("old", "old", "old")
 
@@ -113,9 +123,9 @@ def test_a_point_keeps_the_revisions_that_it_needs(tmp_path, monkeypatch, is_rec
 def test_a_version_that_has_started_no_task_does_not_count(tmp_path):
     async def scenario(site):
         await fail_a_release(site, "")
-        unplaceable = FILE.replace(
-            "restart: always\n", "deploy: {placement: {constraints: [node.id == x]}}\n"
-        )
+        waiting = "placement: {constraints: [node.id == x]}, "
+        waiting += "update_config: {failure_action: continue}"
+        unplaceable = FILE.replace("restart: always\n", f"deploy: {{{waiting}}}\n")
         await site.deploy("big", unplaceable, image_digests=digest("big"))
         point = await site.call("BackupStack", BackupStackRequest(stack="shop"))
         assert "shop_web" in point.returned.revision_ids
@@ -157,14 +167,14 @@ def test_the_history_shows_each_restore_and_no_rollback_crosses_one(tmp_path):
         await site.restore(point_id=site.point.id)
         await site.restore(point_id=site.point.id, data_only=True)
         revisions = revisions_of(site.view, site.stack.id)
-        lines = list(history_lines(revisions))
-        assert [(row.number, row.reason[:17]) for row in lines[2:]] == [
-            (3, "restored 1 with i"),
-            (3, "restored 1 with i"),
-            (3, "restored the data"),
+        assert [(row.kind, row.reason[:17]) for row in revisions[2:]] == [
+            (REVISION_KIND_RESTORE, "restored 1 with i"),
+            (REVISION_KIND_RESTORE, "restored 1 with i"),
+            (REVISION_KIND_RESTORE, "restored the data"),
         ]
-        assert {row.outcome for row in lines} == {REVISION_OUTCOME_SUCCEEDED}
-        assert rollback_target(revisions) is None
+        releases = releases_of(site.view, site.stack.id)
+        assert {as_shown(row, releases).outcome for row in releases} == {REVISION_OUTCOME_SUCCEEDED}
+        assert rollback_target(releases) is None
 
     simulate(scenario, tmp_path)
 
@@ -195,3 +205,41 @@ def test_the_plan_does_not_warn_against_the_restore(tmp_path):
         assert later.revision == 2, "the data is that of the failed version"
 
     simulate(scenario, tmp_path, old="")
+
+
+def test_a_restore_and_its_undo_return_the_secrets_and_scales_of_their_points(tmp_path):
+    async def rotate(site, content):
+        stack = {"name": "shop", "secrets": [{"name": "shop_key", "data": content}]}
+        request = ApplyObjectsRequest(stacks=[stack], mode=APPLY_MODE_REPLACE)
+        await site.call("ApplyObjects", request)
+        await site.swarm.run_for(25)
+
+    def running(site):
+        tasks = [task for _, task in site.running()]
+        [app] = (task for task in tasks if task.service_name == "shop_app")
+        secret = site.view.secrets.get(app.spec.containers[0].secrets[0].id).spec.data
+        return secret, sum(task.service_name == "shop_worker" for task in tasks)
+
+    async def scenario(site):
+        await rotate(site, b"rotated")
+        await site.call("ScaleService", ScaleServiceRequest(service="shop_worker", replicas=2))
+        point = await site.call("BackupStack", BackupStackRequest(stack="shop"))
+        await rotate(site, b"again")
+        await site.restore(point_id=point.id)
+        assert running(site) == (b"rotated", 2)
+        await site.restore()
+        assert running(site) == (b"again", 2)
+        assert revisions_of(site.view, site.stack.id)[-1].kind == REVISION_KIND_RESTORE
+
+    simulate(scenario, tmp_path)
+
+
+def test_a_restore_stops_if_the_stack_has_changed_since_its_plan(tmp_path):
+    async def scenario(site):
+        plan = await site.begin(dry_run=True)
+        await site.call("ScaleService", ScaleServiceRequest(service="shop_worker", replicas=2))
+        with pytest.raises(StateConflict, match="scaled shop_worker to 2"):
+            await site.begin(base_revision=plan.base_revision)
+        assert site.state() == NEW
+
+    simulate(scenario, tmp_path)

@@ -5,7 +5,7 @@ import pytest
 from swarmpy.core.release.history import rollback_target
 from swarmpy.core.release.rollback.restrictions import with_restrictions
 from swarmpy.errors import InUse, InvalidInput, NotFound, StorageFull, WrongState
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.backups_pb2 import SnapshotVolumeRequest
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED
@@ -19,7 +19,7 @@ ROLLBACK = api.DeployStackRequest(spec={"name": "shop"}, revision=1)
 
 
 def history(site):
-    return revisions_of(site.view, site.stack.id)
+    return releases_of(site.view, site.stack.id)
 
 
 def test_a_restore_returns_data_and_revision_and_a_second_one_undoes_it(tmp_path):

@@ -244,6 +244,8 @@ REASONS: Final = {one.code: one for one in (
         "it."),
     Reason("FirstBackupPending", "note", "This data has a backup schedule, and gets its first "
         "backup within five minutes of its first use."),
+    Reason("VariablesNotApplied", "note", "A stack runs with another value of a "
+           "[stored variable](../guides/variables.md) than the stored one."),
     Reason("ContainerReplaced", "note", "A task runs in a new container, because its "
         "[old one](../operations/restart.md#containers-are-kept) did not start again."),
     Reason("BackupOnSameHost", "note", "The last backup of this data went to a directory or a "

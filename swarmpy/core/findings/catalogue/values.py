@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from swarmpy.core.findings.finding import risk
+from swarmpy.core.findings.finding import note, risk
 
 _lost = partial(risk, code="ValueLost")
 
@@ -20,4 +20,22 @@ VALUES_DELETED = _lost(
     "ValuesDeleted",
     "the data of {object} stays, but the swarm's only copy of {values_text} is deleted",
     "save the values that this data needs, or delete the data first",
+)
+OLD_VALUE_RETURNS = risk(
+    "OldValueReturns",
+    "{object} was changed after the release that this rollback undoes, and gets its old value back",
+    "to keep the new value, deploy the earlier version from its checkout",
+    meaning="A rollback cannot keep a variable or a secret that was changed later.",
+)
+ROTATION_UNDONE = risk(
+    "RotationUndone",
+    "a command has changed {kind} {object}, and this deployment brings back its earlier content",
+    "put the new content into its source",
+    code="OldValueReturns",
+    meaning="A deployment would undo the rotation of a secret, or the edit of a config.",
+)
+VALUES_KEPT = note(
+    "ValuesKept",
+    "the rollback keeps today's value of {objects}",
+    meaning="A rollback keeps a database's password, or a value that was changed later.",
 )

@@ -16,6 +16,7 @@ ones stay too, so that the deployment can still succeed.
 from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
 
+from swarmpy.core.container.images import digests_for
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, SetDesiredState, SetRollout, SetVerdict
@@ -45,10 +46,17 @@ from swarmpy.core.orchestrator.previous_version import previous_version
 from swarmpy.core.orchestrator.replacement import start_previous
 from swarmpy.core.release.outcome import StackState
 from swarmpy.core.release.rollback.target import NO_SERVICE, RollbackTarget, has_rolled_back
-from swarmpy.core.release.verdict import has_earlier_proven_version, has_failed_probation, revoked
+from swarmpy.core.release.values import replace_values
+from swarmpy.core.release.verdict import (
+    has_earlier_proven_version,
+    has_failed_probation,
+    is_same_version,
+    revoked,
+)
 from swarmpy.core.stack.retirement import claims_of, takes_unserved_port
 from swarmpy.core.storage.changed_data import assess, describe_changes, may_still_write
 from swarmpy.core.storage.model import writes_data, written_keys
+from swarmpy.core.storage.passwords import Version, replaced_passwords
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS
@@ -374,7 +382,7 @@ class Rollback:
         if target is None:
             had_one = has_earlier_proven_version(service)
             return _FAILED_TOO if had_one else "it has no previous version"
-        if reason := self._recovery_obstacle(service):
+        if reason := self._recovery_obstacle(service) or _password_obstacle(service, target):
             return reason
         if runs_to_completion(service):  # a restored migration does not run
             return "migrations are not undone" if has_started and not has_failed else ""
@@ -596,6 +604,17 @@ class Rollback:
         set_message(status, message)
         status.spec_version = service.spec_version
         return SetRollout(service.id, status)
+
+
+def _password_obstacle(service: Service, previous: Revision) -> str:
+    """Return a reason if a rollback would only restart a database, because it keeps passwords."""
+    old, new = (Version(one.spec.task, lambda _secret: None) for one in (previous, service))
+    restored = deepcopy(previous)
+    is_changed = replace_values(restored.spec, service.spec, list(replaced_passwords(old, new)))
+    current = Revision(spec=service.spec, image_digests=digests_for(service))
+    if is_changed and is_same_version(restored, current):
+        return "only its password has changed, and a database keeps that"
+    return ""
 
 
 def _is_working_server(task: Task) -> bool:

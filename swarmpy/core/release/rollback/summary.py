@@ -10,7 +10,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.task import is_serving, may_become_healthy
 from swarmpy.core.release.outcome import StackState
-from swarmpy.core.release.rollback.running import running_version
+from swarmpy.core.release.rollback.running import has_returned, running_version
 from swarmpy.core.release.rollback.services import active_services
 from swarmpy.core.release.rollback.target import RollbackTarget, rollback_spec
 from swarmpy.core.routes.host_redirect import services_of
@@ -39,6 +39,10 @@ def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) 
     if cron_jobs := [x.name for x in target.previous.cron_jobs if x.name in report.restored]:
         parts.append(f"{_PREVIOUS} of these cron jobs: {', '.join(cron_jobs)}")
     others = [*(_with_reason(*one) for one in kept.items()), *_unrestored_settings(target)]
+    for entry in report.services:
+        row = state.services.get(entry.name)
+        if row and phase(row).is_stopped and not has_returned(row, target.newest):
+            others.append(_with_reason(entry.name, "it is stopped"))
     if others:
         parts.append(_NOT_RESTORED + ", ".join(others))
     return f"the stack now has {'; '.join(parts)}"
@@ -82,8 +86,10 @@ def _unrestored_settings(target: RollbackTarget) -> Iterator[str]:
         elif new.name not in changed and old != new:
             yield f"the settings of {new.name}"
     running = rollback_spec(newest, target.revisions)
+    # A route goes without saying if one of its services is named as keeping its new version.
+    staying = {entry.name for entry in newest.rollback.services if entry.kept_because}
     for route in running.routes:
-        if route not in previous.routes and changed.isdisjoint(services_of(route)):
+        if route not in previous.routes and staying.isdisjoint(services_of(route)):
             yield f"route {route.name}"
     known = {one.name for one in previous.cron_jobs}
     yield from (f"cron job {one.name}" for one in running.cron_jobs if one.name not in known)

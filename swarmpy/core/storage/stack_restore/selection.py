@@ -4,7 +4,8 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from swarmpy.core.release.composition import Release, reported_release
+from swarmpy.core.release.composition import Composition, reported_release
+from swarmpy.core.release.history import releases_in
 from swarmpy.core.storage.backups.order import newest, ranks
 from swarmpy.core.storage.restore_points.tags import point_position
 from swarmpy.errors import Ambiguous, NotFound
@@ -93,7 +94,7 @@ def oldest_data_ms(point: RestorePoint) -> int:
     return min(member.snapshot.at_ms for member in point.members)
 
 
-def release_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> Release:
+def release_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> Composition:
     """Return what ran on a point's data. `revisions` are oldest first.
 
     A point of release 0.6 names only a revision, and separate snapshots have only their time. The
@@ -113,7 +114,7 @@ def release_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> Rele
         release = None
     elif point.HasField("returned"):
         ids = point.returned.revision_ids
-        release = Release(found, {name: numbers.get(ids[name], 0) for name in ids})
+        release = Composition(found, {name: numbers.get(ids[name], 0) for name in ids})
     else:
         release = reported_release(found, revisions)
     if release is None or not set(release.returned.values()) <= set(numbers.values()):
@@ -128,10 +129,12 @@ def release_for(point: RestorePoint, revisions: Sequence[StackRevision]) -> Rele
 def _newest_during(
     start_ms: int, end_ms: int, revisions: Sequence[StackRevision]
 ) -> StackRevision | None:
-    """Return the revision that was the newest during all of this time, if the history has it."""
+    """Return the last revision of a time in which nothing was deployed, if the history has it."""
     earlier = [row for row in revisions if row.created_at_ms <= end_ms]
-    if not earlier or earlier[-1].created_at_ms > start_ms:
+    deployed = releases_in(earlier)
+    if not deployed or deployed[-1].created_at_ms > start_ms:
         return None
-    later = revisions[len(earlier) :]
-    has_gap = bool(later) and later[0].number != earlier[-1].number + 1
-    return None if has_gap else earlier[-1]
+    for following in releases_in(revisions[len(earlier) :])[:1]:
+        if (following.previous_release or following.number - 1) != deployed[-1].number:
+            return None  # a release between them has expired
+    return earlier[-1]

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from swarmpy.core.auth.masks import Masks
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.model.service import phase
+from swarmpy.core.release.history import is_release
 from swarmpy.core.stack.origin import describe_commit, describe_deployer
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.notes import kept_volume_notes
@@ -15,6 +16,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.deploy.deployment import ApiCall, Origin, deploy
 from swarmpy.manager.deploy.earlier_data import hand_over
 from swarmpy.manager.deploy.history import stack_revisions
+from swarmpy.manager.deploy.history.stored import releases_of, revisions_of
 from swarmpy.manager.deploy.stack_changes import NAME_LABEL, StackChanges
 from swarmpy.manager.events import record_user_action
 from swarmpy.manager.queries.deployment_report import report_of
@@ -91,7 +93,12 @@ class Stacks:
         stack = view.stacks.resolve(request.stack)
         revisions = stack_revisions.history(view, stack.id)
         report = report_of(view, revisions, self._ctx.now_ms)
+        if request.with_records:
+            revisions += (row for row in revisions_of(view, stack.id) if not is_release(row))
+            revisions.sort(key=lambda row: row.number)
         response = ListStackRevisionsResponse(revisions=revisions, report=report)
+        for row in response.revisions:
+            row.ClearField("stored_values")
         if request.hide_stored:
             stored = values_to_hide(view, stack.name, self._ctx.git_backend)
             Masks(stored, only_stored=True).hide(response)
@@ -175,7 +182,7 @@ def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:
 
 
 def _last_deployment(view: View, stack: Stack) -> LastDeployment | None:
-    revisions = stack_revisions.revisions_of(view, stack.id)
+    revisions = releases_of(view, stack.id)
     if not revisions:
         return None
     newest = revisions[-1]

@@ -1,16 +1,20 @@
 """Handlers for the variables that a stack stores. None of them deploys anything."""
 
+from collections.abc import Mapping
 from functools import partial
 
 from swarmpy.core.findings.catalogue.values import STORED_VALUE_EMPTIED
+from swarmpy.core.release.values import unapplied_variables
 from swarmpy.core.stack.stored_inputs import VARIABLES_FORMAT, validate_variables
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.history.stored import revisions_of
 from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.queries.stack_variables import (
     keep_former_values,
     readable_values,
+    stored_values,
     values_to_hide,
     variable_names,
 )
@@ -39,9 +43,14 @@ class Variables:
         view = await self._ctx.read()
         _require_stack(view, request.stack)
         readable = readable_values(view, request.stack)
+        revisions = revisions_of(view, view.stacks.resolve(request.stack).id)
+        stored = stored_values(view, request.stack, self._ctx.git_backend)
+        unapplied = {name for row in revisions[-1:] for name in unapplied_variables(row, stored)}
         response = ListStackVariablesResponse()
         for name in variable_names(view, request.stack, self._ctx.git_backend):
-            response.variables.add(name=name, readable=name in readable)
+            response.variables.add(
+                name=name, readable=name in readable, is_unapplied=name in unapplied
+            )
         return response
 
     async def read_stack_variables(
@@ -85,7 +94,8 @@ class Variables:
             from swarmpy.manager.git.settings import replace_variables  # noqa: PLC0415  rarely needed
 
             replace_variables(ctx, tx, source, removed.union(request.values))
-        StackChanges(ctx, tx).ensure_stack(stack)
+        stack_id = StackChanges(ctx, tx).ensure_stack(stack).id
+        _complete_history(tx, stack_id, stored_values(view, stack, ctx.git_backend))
         if rows := view.stack_variables.by("name", stack):
             with tx.stack_variables.edit(rows[0].id) as edited:
                 edited.values.clear()
@@ -101,15 +111,21 @@ class Variables:
         )
 
 
+def _complete_history(tx: Transaction, stack_id: str, values: Mapping[str, str]) -> None:
+    """Let the revisions of 0.7 have the values from before the first change that 0.8 sees."""
+    for row in revisions_of(tx.view, stack_id):
+        if not row.HasField("stored_values"):
+            with tx.stack_revisions.edit(row.id) as revision:
+                revision.stored_values.SetInParent()
+                revision.stored_values.values.update(values)
+
+
 def _emptied(request: UpdateStackVariablesRequest, view: View, ctx: ManagerContext) -> list[str]:
     """Return the variables whose stored value a request replaces with an empty one."""
     empty = {name for name, value in request.values.items() if not value.strip()}
     if not empty:
         return []
-    stored = dict(readable_values(view, request.stack))
-    for source in view.git_sources.by("name", request.stack):
-        if source.secrets.variables:
-            stored |= ctx.git_backend().unexpanded_values(source.secrets.variables)
+    stored = stored_values(view, request.stack, ctx.git_backend)
     return sorted(name for name in empty if stored.get(name, "").strip())
 
 

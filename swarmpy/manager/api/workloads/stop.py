@@ -183,10 +183,15 @@ def start_deployed(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: i
     stopped = [row for row in workloads_in(tx.view, stack_id) if row.stopped]
     rows = {("service" if isinstance(x, Service) else "cron job", x.spec.name): x for x in stopped}
     for change in planned.changes:
-        if change.action != "removed" and (row := rows.get((change.kind, change.name))):
+        row = rows.get((change.kind, change.name))
+        if row is None:
+            continue
+        if change.action != "removed":
             start(tx, row, now_ms)
             change.action = "updated"
             change.fields.add(field="state", before="stopped", after="started")
+        elif phase(row).is_retiring and phase(tx.services.find(row.id) or row).is_retiring:
+            start(tx, row, now_ms)  # an earlier deployment has failed, and so may this one
 
 
 def keep_stopped(tx: Transaction, stack_id: str) -> None:

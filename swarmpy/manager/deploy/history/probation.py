@@ -1,6 +1,6 @@
 """Lets a version's probation continue through a restart, a rotation, or a change of its settings.
 
-A rotation is a new version of a config or secret that the stack's file does not define.
+A rotation is a new version of a config or secret that comes from a command, and not from the file.
 
 If a version that a command has made fails its probation, the release before it is rolled back too,
 unless that had run for long enough to show the flaw.
@@ -11,7 +11,7 @@ from copy import deepcopy
 
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.model.actions import JoinRelease, ProveRevision, SetVerdict
-from swarmpy.core.model.file_versions import following_references
+from swarmpy.core.model.file_versions import File, following_references, newest_of, version_number
 from swarmpy.core.model.service import (
     is_job,
     is_restored,
@@ -30,6 +30,7 @@ from swarmpy.core.release.verdict import (
 from swarmpy.core.status.crashes import has_crashed
 from swarmpy.core.storage.model import writes_data
 from swarmpy.manager.deploy.history.service_revisions import current_revision
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_SUCCEEDED,
@@ -52,7 +53,8 @@ def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
     if revision is None or not is_open(revision.verdict, now_ms):
         return False
     changed = Revision(spec=service.spec, image_digests=digests_for(service))
-    if not is_same_release(tx.view, service, revision, changed):
+    created = [row for table in (tx.configs, tx.secrets) for _, row in table.written()]
+    if not is_same_release(tx.view, service, revision, changed, created):
         return False
     if not _can_be_rolled_back(tx.view, stored):
         return False
@@ -62,20 +64,32 @@ def continue_probation(tx: Transaction, service: Service, now_ms: int) -> bool:
     return True
 
 
-def is_same_release(view: View, service: Service, a: Revision, b: Revision) -> bool:
-    """Return whether only restarts and rotations lie between two revisions of a service."""
+def is_same_release(
+    view: View, service: Service, a: Revision, b: Revision, created: Sequence[File] = ()
+) -> bool:
+    """Return whether only restarts and rotations lie between two revisions of a service.
+
+    `created` are the configs and secrets that `view` does not have yet.
+    """
     if not service.stack_id:
         return is_same_version(a, b)
-    return is_same_version(*(_without_rotations(view, service.stack_id, one) for one in (a, b)))
+    return is_same_version(*(_without_rotations(view, service, x, created) for x in (a, b)))
 
 
-def _without_rotations(view: View, stack_id: str, revision: Revision) -> Revision:
-    """Return a copy without the versions of the files that the stack does not define."""
+def _without_rotations(
+    view: View, service: Service, revision: Revision, created: Sequence[File]
+) -> Revision:
+    """Return a copy that refers only to versions that the stack's file has defined."""
     copy = deepcopy(revision)
     for table, reference in following_references(copy.spec.task):
         versions = view.table(table).by("family", reference.name)
-        if all(row.standalone or row.stack_id != stack_id for row in versions):
+        if all(row.standalone or row.stack_id != service.stack_id for row in versions):
             reference.ClearField("id")
+            continue
+        used = next((row for row in (*versions, *created) if row.id == reference.id), None)
+        if used is not None and used.is_rotated:
+            earlier = (x for x in versions if version_number(x) < version_number(used))
+            reference.id = (newest_of(x for x in earlier if not x.is_rotated) or used).id
     return copy
 
 
@@ -87,7 +101,7 @@ def _can_be_rolled_back(view: View, service: Service) -> bool:
         return False
     if service.proven_version:
         return service.proven_version < service.spec_version
-    revisions = view.stack_revisions.by("stack_id", service.stack_id)
+    revisions = releases_of(view, service.stack_id)
     return any(has_changed(row, service.spec.name, service.spec_version) for row in revisions)
 
 
@@ -104,7 +118,7 @@ def _renumber(tx: Transaction, service: Service, old: int, new: int) -> None:
 
 def _revisions_with(view: View, service: Service, version: int) -> list[StackRevision]:
     """A service that was created again counts its versions from 1."""
-    rows = view.stack_revisions.by("stack_id", service.stack_id)
+    rows = releases_of(view, service.stack_id)
     own = (row for row in rows if row.created_at_ms >= service.created_at_ms)
     return [row for row in own if row.spec_versions.get(service.spec.name) == version]
 

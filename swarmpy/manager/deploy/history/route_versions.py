@@ -6,7 +6,6 @@ prefix filters of its own version.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
-from typing import Any
 
 from swarmpy.core.model.actions import (
     Action,
@@ -18,7 +17,7 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
-from swarmpy.core.release.history import has_changed
+from swarmpy.core.release.history import has_changed, releases_in
 from swarmpy.core.release.outcome import is_open
 from swarmpy.core.release.rollback.restrictions import restricted_parts
 from swarmpy.core.release.rollback.target import rollback_spec, source_of
@@ -32,6 +31,7 @@ from swarmpy.core.stack.route_succession import (
 from swarmpy.core.storage.changed_data import assess
 from swarmpy.core.update.status import version_after_rollback
 from swarmpy.manager.deploy.history.probation import is_same_release
+from swarmpy.manager.deploy.history.stored import releases_of, revisions_after, rows_after
 from swarmpy.pb.http_pb2 import RouteSpec, TaskPrefixes
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -58,17 +58,16 @@ def has_changed_rewrites(revisions: Iterable[StackRevision]) -> bool:
 
 def recorded_routes(view: View, stack_id: str) -> list[RouteSpec]:
     """Return the routes whose restrictions `route_changes` can keep."""
-    return [one for row in view.stack_revisions.by("stack_id", stack_id) for one in row.spec.routes]
+    return [one for row in releases_of(view, stack_id) for one in row.spec.routes]
 
 
 def route_changes(tx: Transaction, stack_id: str) -> list[Action]:
     """Return the changes that a stack's routes need after what `tx` has written."""
-    routes = _rows(tx, "routes", "stack_id", stack_id)
+    routes = rows_after(tx, "routes", "stack_id", stack_id)
     if not routes:
         return []
-    revisions = _rows(tx, "stack_revisions", "stack_id", stack_id)
-    revisions.sort(key=lambda row: row.number)
-    services = {row.spec.name: row for row in _rows(tx, "services", "stack_id", stack_id)}
+    revisions = releases_in(revisions_after(tx, stack_id))
+    services = {row.spec.name: row for row in rows_after(tx, "services", "stack_id", stack_id)}
     changes = _restriction_changes(tx, routes, services, revisions)
     may_differ = has_changed_rewrites(revisions)
     for route in routes:
@@ -198,14 +197,6 @@ def _drop_unrecorded_backends(route: Route, revisions: Sequence[StackRevision]) 
         yield SetPreviousBackends(route.id, kept)
 
 
-def _rows(tx: Transaction, table: str, field: str, value: str) -> list[Any]:
-    """Return the rows with a value in an indexed field, as the transaction leaves them."""
-    writer = tx.table(table)
-    created = (new for old, new in writer.written() if old is None and getattr(new, field) == value)
-    stored = (writer.find(row.id) for row in tx.view.table(table).by(field, value))
-    return [*filter(None, stored), *created]
-
-
 def _answering_revisions(
     tx: Transaction, service: Service, revisions: Sequence[StackRevision]
 ) -> Iterator[StackRevision]:
@@ -228,7 +219,9 @@ def _answering_revisions(
 
 
 def _history_by_version(tx: Transaction, service: Service) -> dict[int, Revision]:
-    history = sorted(_rows(tx, "revisions", "service_id", service.id), key=lambda row: row.number)
+    history = sorted(
+        rows_after(tx, "revisions", "service_id", service.id), key=lambda row: row.number
+    )
     return {row.verdict.spec_version: row for row in history}
 
 

@@ -5,6 +5,7 @@ from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.service import keep_unhealthy_policy, with_current_scale
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.queries.image_pins import digests_of_revision
+from swarmpy.manager.storage.passwords import keep_passwords
 from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -33,7 +34,7 @@ MAX_MONITOR_MS = 120_000
 def revert_to_revision(
     tx: Transaction, service: Service, number: int, reason: str, ids: IdSource
 ) -> None:
-    """Restore a revision's spec, keeping the current replica count.
+    """Restore a revision's spec, keeping the current replica count and database passwords.
 
     `service` must be an object that this transaction writes.
     """
@@ -42,6 +43,7 @@ def revert_to_revision(
     pins = restored_pins(service, spec, digests_of_revision(tx.view, service, spec, number))
     restored = with_current_scale(service, spec)
     keep_unhealthy_policy(restored, service)
+    keep_passwords(tx.view, service, restored)
     service.spec.CopyFrom(restored)
     service.ClearField("previous_spec")
     service.ClearField("previous_image_digests")

@@ -1,4 +1,4 @@
-"""Records the deployment history of stacks, for rollbacks."""
+"""Records the releases of stacks, and finds the spec of a revision for a rollback."""
 
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
@@ -7,16 +7,17 @@ from swarmpy.core.container.images import common_digests, images_of, stack_tasks
 from swarmpy.core.model.actions import SetRevisionOutcome
 from swarmpy.core.model.file_versions import following_references, version_number
 from swarmpy.core.model.references import file_references
-from swarmpy.core.model.service import phase, runs_to_completion
+from swarmpy.core.model.service import is_job, phase, runs_to_completion
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.release.composition import Release, as_revision
+from swarmpy.core.release.composition import Composition, as_revision
 from swarmpy.core.release.history import (
-    expired,
     has_changed,
     has_same_manifest,
     is_good,
+    is_release,
     mark_rolled_back,
     new_stack_revision,
+    release_at,
     restore_stack_spec,
     stack_fingerprint,
 )
@@ -29,6 +30,8 @@ from swarmpy.core.release.outcome import (
     set_outcome,
 )
 from swarmpy.core.release.probation import is_between_crashes
+from swarmpy.core.release.rollback.target import has_rolled_back
+from swarmpy.core.release.values import values_in_use
 from swarmpy.core.release.verdict import SUCCEEDED, Convergence
 from swarmpy.core.stack.deployment_events import stack_deployed
 from swarmpy.core.stack.origin import running_revision, without_credentials
@@ -38,16 +41,23 @@ from swarmpy.core.storage.volumes import conversion
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR, CALLER
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.deploy.history.records import objects_of
 from swarmpy.manager.deploy.history.service_revisions import verdict_of
+from swarmpy.manager.deploy.history.stored import add_revision, releases_of, revisions_of
 from swarmpy.manager.deploy.rollback.exclusions import exclusions
+from swarmpy.manager.queries.stack_variables import stored_values
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import (
+    REVISION_KIND_DEPLOYMENT,
+    REVISION_KIND_ROLLBACK,
+    REVISION_KIND_VARIABLES,
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
     DeploymentOrigin,
     KubernetesAuthor,
+    RevisionKind,
     Service,
     Stack,
     StackInputs,
@@ -61,20 +71,14 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
-def revisions_of(view: View, stack_id: str) -> list[StackRevision]:
-    """Return a stack's revisions, oldest first."""
-    rows = view.stack_revisions.by("stack_id", stack_id)
-    return sorted(rows, key=lambda row: row.number)
-
-
 def history(view: View, stack_id: str) -> list[StackRevision]:
-    """Return copies of `revisions_of`, with the failures of older releases and no `removed`."""
+    """Return copies of `releases_of`, with the failures that older managers did not record."""
     services = [
         (service, view.revisions.by("service_id", service.id))
         for service in view.services.by("stack_id", stack_id)
     ]
     copies = []
-    for row in revisions_of(view, stack_id):
+    for row in releases_of(view, stack_id):
         copy = StackRevision()
         copy.CopyFrom(row)
         copy.ClearField("removed")
@@ -115,16 +119,14 @@ def record(
     A repetition of a success gets a revision too if it has to wait for tasks, because it can fail.
     Returns its number. The previous revision gets its final outcome, and old revisions are deleted.
     """
-    revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
     services = _deployed(tx, stack.id, spec, planned)
-    revision.spec_versions.update({row.spec.name: row.spec_version for row in services})
-    for cron_job in tx.view.cron_jobs.by("stack_id", stack.id) + list(planned.create_cron_jobs):
-        if (written := tx.cron_jobs.find(cron_job.id)) is not None and not written.removing:
-            revision.image_digests.update(written.image_digests)
-    revision.image_digests.update(common_digests(services))
+    revision = _describe(tx, stack, spec, planned, services)
+    _set_stored_values(ctx, tx.view, revision, spec, request)
+    targets = (row for row in revisions_of(tx.view, stack.id) if row.number == request.revision)
+    target = next(targets, None)
     before = history(tx.view, stack.id)
-    origin = _origin_of(request, before, planned)
-    inputs = _inputs_of(request, before)
+    origin = _origin_of(request, target, before, planned)
+    inputs = _inputs_of(request, target, before)
     revision.MergeFrom(StackRevision(origin=origin, inputs=inputs))
     changed = _restart_conversions(tx)
     revision.awaited_volume_ids.extend(changed)
@@ -138,23 +140,50 @@ def record(
         ):
             _update_origin(tx, last, origin)
             _update_inputs(tx, last, inputs)
+            _update_stored_values(tx, last, revision)
             return before[-1].number
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
-        mark_rolled_back(before, request.revision)
+        if target is not None:
+            release = target.number if is_release(target) else target.previous_release
+            mark_rolled_back(before, release)
         if request.rollback_on_failure:
             _record_changes(tx, revision, before, services, planned)
-    revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
-    revision.number = before[-1].number + 1 if before else 1
-    revision.reason = request.reason
+    revision.id = ctx.ids.new_id()
+    revision.reason, revision.source_revision = request.reason, request.revision
+    revision.kind = _kind_of(request)
     revision.requested_at_ms = request.waiting_since_ms
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
-    tx.stack_revisions.create(revision)
-    _store_earlier_revisions(tx, stack, before, revision)
+    for row in before:
+        if row != tx.view.stack_revisions.get(row.id):
+            with tx.stack_revisions.edit(row.id) as stored:
+                stored.CopyFrom(row)
+    add_revision(tx, revision)
     event = stack_deployed(stack, revision, _changed_services(tx, services)).event
     event.id = ctx.ids.new_id()
     tx.events.create(event)
     return revision.number
+
+
+def _describe(
+    tx: Transaction, stack: Stack, spec: StackSpec, planned: StackPlan, services: list[Service]
+) -> StackRevision:
+    """Return a revision with the specs, versions and digests of a deployment."""
+    revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
+    revision.stack_id = stack.id
+    revision.spec_versions.update({row.spec.name: row.spec_version for row in services})
+    for cron_job in tx.view.cron_jobs.by("stack_id", stack.id) + list(planned.create_cron_jobs):
+        if (written := tx.cron_jobs.find(cron_job.id)) is not None and not written.removing:
+            revision.image_digests.update(written.image_digests)
+    revision.image_digests.update(common_digests(services))
+    revision.stopped[:] = objects_of(tx, stack.id).stopped(spec)
+    return revision
+
+
+def _kind_of(request: DeployStackRequest) -> RevisionKind.ValueType:
+    if request.revision:
+        return REVISION_KIND_ROLLBACK
+    return REVISION_KIND_VARIABLES if request.applies_variables else REVISION_KIND_DEPLOYMENT
 
 
 def _changed_services(tx: Transaction, services: list[Service]) -> list[Service]:
@@ -167,44 +196,13 @@ def _changed_services(tx: Transaction, services: list[Service]) -> list[Service]
     return changed
 
 
-def _store_earlier_revisions(
-    tx: Transaction, stack: Stack, before: list[StackRevision], newest: StackRevision
-) -> None:
-    """Delete those that have expired, and write the changes to the others."""
-    in_use = _origins_in_use(tx.view, stack)
-    deleted = {row.id for row in expired([*before, newest]) if row.number not in in_use}
-    deleted -= _pinned_ids(tx.view, stack, before)
-    for row in before:
-        if row.id in deleted:
-            tx.stack_revisions.delete(row.id)
-        elif row != tx.view.stack_revisions.get(row.id):
-            with tx.stack_revisions.edit(row.id) as stored:
-                stored.CopyFrom(row)
-
-
-def _origins_in_use(view: View, stack: Stack) -> set[int]:
-    """Return the revisions whose routes belong to a version that runs, or that can return."""
-    return {
-        row.stack_revision
-        for service in view.services.by("stack_id", stack.id)
-        for row in view.revisions.by("service_id", service.id)
-    }
-
-
-def _pinned_ids(view: View, stack: Stack, revisions: list[StackRevision]) -> set[str]:
-    """Return the ids of the revisions that a restore point in one of the repositories needs."""
-    pins = stack.revision_pins
-    ids = {pin.revision_id for pin in pins if view.repositories.by("name", pin.repository)}
-    # A point of release 0.6 has not pinned the revisions to which its services had returned.
-    sources = {x for row in revisions if row.id in ids for x in row.rollback.restored.values()}
-    return ids | {row.id for row in revisions if row.number in sources}
-
-
 def _origin_of(
-    request: DeployStackRequest, before: list[StackRevision], planned: StackPlan
+    request: DeployStackRequest,
+    target: StackRevision | None,
+    before: list[StackRevision],
+    planned: StackPlan,
 ) -> DeploymentOrigin | None:
-    """Return the origin to record. A rollback has that of its target, without the user."""
-    target = next((row for row in before if row.number == request.revision), None)
+    """Return the origin to record. A rollback has that of its `target`, without the user."""
     if request.services and all(one.action == "unchanged" for one in planned.changes):
         target = running_revision(before)  # the other services may differ in this checkout
     source = request if target is None else target
@@ -216,9 +214,10 @@ def _origin_of(
     return origin
 
 
-def _inputs_of(request: DeployStackRequest, before: list[StackRevision]) -> StackInputs | None:
-    """Return the inputs to record. A rollback has those of its target."""
-    target = next((row for row in before if row.number == request.revision), None)
+def _inputs_of(
+    request: DeployStackRequest, target: StackRevision | None, before: list[StackRevision]
+) -> StackInputs | None:
+    """Return the inputs to record. A rollback has those of its `target`."""
     if target is not None:
         return target.inputs if target.HasField("inputs") else None
     if not request.HasField("inputs"):
@@ -258,6 +257,37 @@ def _update_inputs(tx: Transaction, row: StackRevision, inputs: StackInputs | No
         return
     with tx.stack_revisions.edit(row.id) as stored:
         stored.inputs.CopyFrom(inputs)
+
+
+def _set_stored_values(
+    ctx: ManagerContext,
+    view: View,
+    revision: StackRevision,
+    spec: StackSpec,
+    request: DeployStackRequest,
+) -> None:
+    """A whole file has today's values. Anything else mixes those of two revisions."""
+    values = stored_values(view, spec.name, ctx.git_backend)
+    revisions = revisions_of(view, revision.stack_id)
+    if revisions and (request.revision or request.services):
+        newest = revisions[-1]
+        older = next((row for row in revisions if row.number == request.revision), newest)
+        if not older.HasField("stored_values"):
+            return
+        newer = newest.stored_values.values if request.revision else values
+        values = values_in_use(spec, older, newer)
+    revision.stored_values.SetInParent()
+    revision.stored_values.values.update(values)
+
+
+def _update_stored_values(tx: Transaction, last: StackRevision, repetition: StackRevision) -> None:
+    """A repeated deployment shows that today's values give the same stack."""
+    if not repetition.stored_values.values:
+        return
+    for row in revisions_of(tx.view, last.stack_id):
+        if row.number >= last.number and row.stored_values != repetition.stored_values:
+            with tx.stack_revisions.edit(row.id) as stored:
+                stored.stored_values.CopyFrom(repetition.stored_values)
 
 
 def _update_origin(tx: Transaction, row: StackRevision, origin: DeploymentOrigin | None) -> None:
@@ -379,7 +409,7 @@ def _has_converged(view: View, services: list[Service], planned: StackPlan, now_
 def find(
     view: View, stack: str, number: int, returned: Mapping[str, int] | None = None
 ) -> tuple[StackSpec, Mapping[str, str]]:
-    """Return the spec and the image digests of a stack revision. `returned` is as in `Release`.
+    """Return the spec and the image digests of a stack revision. `returned` is as in `Composition`.
 
     Raises:
         NotFound: a revision, or a config or secret that it needs, no longer exists.
@@ -387,9 +417,9 @@ def find(
     revisions = revisions_of(view, view.stacks.resolve(stack).id)
     for stored in revisions:
         if stored.number == number:
-            row = as_revision(Release(stored, returned or {}), revisions)
+            row = as_revision(Composition(stored, returned or {}), revisions)
             spec = restore_stack_spec(row, view.configs.find, view.secrets.find)
-            if returned:
+            if returned or not is_release(stored):
                 _pin_versions(view, spec)
             return spec, row.image_digests
     raise NotFound(
@@ -399,7 +429,9 @@ def find(
 
 def _pin_versions(view: View, spec: StackSpec) -> None:
     """Keep each reference that has an id from following the version that the spec declares."""
-    for task in stack_tasks(spec):
+    # A job follows nothing, and would run again if its spec changed.
+    tasks = [one.task for one in spec.services if not is_job(Service(spec=one))]
+    for task in (*tasks, *(one.job.task for one in spec.cron_jobs)):
         for table, reference in list(following_references(task)):
             if file := view.table(table).find(reference.id):
                 reference.version = version_number(file)
@@ -407,22 +439,29 @@ def _pin_versions(view: View, spec: StackSpec) -> None:
 
 def awaited_volumes(view: View, stack_id: str) -> dict[str, int]:
     """Return the version, by id, of each volume whose conversion the newest revision awaits."""
-    newest = revisions_of(view, stack_id)[-1:]
+    newest = releases_of(view, stack_id)[-1:]
     ids = {key for row in newest if is_open(row) for key in row.awaited_volume_ids}
     return {row.id: row.version for row in view.volumes.by("stack_id", stack_id) if row.id in ids}
 
 
 def has_succeeded(view: View, stack_id: str, number: int) -> bool:
     """Return whether a revision was deployed successfully, so that its migrations have run."""
-    return any(row.number == number and is_good(row) for row in history(view, stack_id))
+    revisions = revisions_of(view, stack_id)
+    release = release_at(revisions, number)
+    if release is None:
+        return True  # a restore point has kept its record for longer than the history
+    if release.number != number and has_rolled_back(release):
+        return True
+    return any(row.number == release.number and is_good(row) for row in history(view, stack_id))
 
 
 def referenced_file_ids(view: View, stack_id: str) -> frozenset[str]:
     """Return the ids of the configs and secrets that a stack's revisions reference."""
     rows = view.stack_revisions.by("stack_id", stack_id)
     declared = (file for row in rows for file in (*row.config_ids, *row.secret_ids))
-    # A restore can give a workload another version than the one that its revision declares.
-    restored = [row.spec for row in rows if row.has_restored_data]
+    # A workload can have another version than the one that its revision declares.
+    restored = [row.spec for row in rows if row.source_revision or row.has_restored_data]
+    restored += (row.spec for row in rows if not is_release(row))
     tasks = (task for spec in restored for task in stack_tasks(spec))
     pinned = (reference.id for task in tasks for reference in file_references(task))
     return frozenset(filter(None, (*declared, *pinned)))
@@ -434,5 +473,5 @@ def index(view: View, stack_id: str) -> int:
         return 1
     services = [row for row in view.services.by("stack_id", stack_id) if not row.cron_job_id]
     cron_jobs = view.cron_jobs.by("stack_id", stack_id)
-    last = revisions_of(view, stack_id)[-1:]
+    last = releases_of(view, stack_id)[-1:]
     return stack_fingerprint(services, cron_jobs, last[0].number if last else 0)

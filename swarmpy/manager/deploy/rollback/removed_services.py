@@ -15,20 +15,20 @@ from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.errors import InUse, NotFound
 from swarmpy.manager.deploy.history.service_revisions import current_revision
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.queries.volumes import volume_finder
-from swarmpy.pb.objects_pb2 import Retirement, Service, StackRevision
+from swarmpy.pb.objects_pb2 import Retirement, Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
 from swarmpy.store.view import View
 
 
 def _removed(view: View, stack_id: str) -> Iterator[tuple[ServiceSpec, StackSpec, StackSpec]]:
     """Yield each service that only an earlier revision has, with that spec and the newest one."""
-    revisions = view.stack_revisions.by("stack_id", stack_id)
-    newest = max(revisions, key=lambda row: row.number, default=StackRevision())
-    for row in (row for row in revisions if row is not newest):
+    revisions = releases_of(view, stack_id)
+    for row in revisions[:-1]:
         for old in row.spec.services:
-            if old.name not in newest.spec_versions:
-                yield old, row.spec, newest.spec
+            if old.name not in revisions[-1].spec_versions:
+                yield old, row.spec, revisions[-1].spec
 
 
 def writes_removed_data(view: View, stack_id: str, task: TaskSpec) -> bool:

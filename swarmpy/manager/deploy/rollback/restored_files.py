@@ -10,6 +10,7 @@ from typing import NamedTuple
 from swarmpy.core.model.file_versions import REFERENCES, File, newest_of, same_content
 from swarmpy.core.release.history import file_ids
 from swarmpy.core.release.rollback.target import RollbackTarget, source_of
+from swarmpy.manager.storage.passwords import current_passwords, has_new_password
 from swarmpy.store.view import View
 
 
@@ -23,14 +24,17 @@ class FileChange(NamedTuple):
 
 def changed_files(view: View, target: RollbackTarget) -> Iterator[FileChange]:
     """Yield the state of each file of the newest revision, according to its rollback's report."""
+    passwords = current_passwords(view, target.newest.stack_id)
     for kind in REFERENCES:
         table = view.table(f"{kind}s")
         base_ids = file_ids(target.base, kind)
         for name, deployed_id in file_ids(target.newest, kind).items():
             wanted = table.find(_restored_id(view, target, kind, name) or deployed_id)
             newest = newest_of(table.by("family", name))
-            if wanted is None or newest is None or newest.standalone:
+            if wanted is None or newest is None or newest.standalone or newest.is_rotated:
                 continue
+            if has_new_password(wanted, newest, passwords):
+                wanted = newest
             before = table.find(base_ids.get(name, "")) or wanted
             stays = wanted.id == deployed_id and not same_content(before.spec, wanted.spec)
             is_written = same_content(wanted.spec, newest.spec)

@@ -17,7 +17,7 @@ from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.deploy.history.route_versions import route_changes
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.manager.deploy.rollback.restoration import Attempt, Restoration
 from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.kubernetes.permissions import acting_as
@@ -65,7 +65,7 @@ async def _with_nodes(
 
 
 def _write(ctx: ManagerContext, stack_id: str, restoration: Restoration, tx: Transaction) -> None:
-    newest_ids = [row.id for row in revisions_of(tx.view, stack_id)[-1:]]
+    newest_ids = [row.id for row in releases_of(tx.view, stack_id)[-1:]]
     if newest_ids != [restoration.revision_id] or tx.view.stacks.get(stack_id).removing:
         raise StateConflict("the stack has changed")
     StackChanges(ctx, tx, "restored").restore(stack_id, restoration)

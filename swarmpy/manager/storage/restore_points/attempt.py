@@ -15,7 +15,8 @@ from swarmpy.core.storage.restore_points.tags import member_tags, revision_ids
 from swarmpy.errors import InUse, SwarmPyError, WrongState
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of, state_of
+from swarmpy.manager.deploy.history.stack_revisions import state_of
+from swarmpy.manager.deploy.history.stored import revisions_of
 from swarmpy.manager.storage.backups.attempt import BackupAttempts, BackupOptions, nodes_of
 from swarmpy.manager.storage.restore_points.capture import Capture
 from swarmpy.manager.storage.restore_points.members import stack_data

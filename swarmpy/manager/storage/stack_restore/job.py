@@ -188,7 +188,7 @@ class StackRestoreJob:
         def commit(tx: Transaction) -> None:
             require_permissions(tx.view, stack, restore)
             transitions.commit(tx, self._stack(tx.view), ctx.now_ms)
-            close_history(tx, stack, ctx.now_ms)
+            close_history(ctx, tx, stack)
 
         with acting_as(KubernetesAuthor(user=restore.user, groups=restore.groups), None):
             if restore.revision:

@@ -20,18 +20,18 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     nonlocal_data_reason,
 )
-from swarmpy.core.release.composition import Release, as_revision
+from swarmpy.core.release.composition import Composition, as_revision
 from swarmpy.core.storage.anonymous import may_mount
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.stack_restore.selection import oldest_data_ms, release_for
 from swarmpy.core.storage.volumes.binding import is_plain
 from swarmpy.core.storage.volumes.reattach import owner_id
-from swarmpy.errors import InvalidInput, NotFound, WrongState
+from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.deploy import deployment
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.stored import revisions_of
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.backups.api import not_retried
@@ -60,6 +60,7 @@ from swarmpy.pb.stack_restore_pb2 import (
 )
 from swarmpy.rpc.call_warnings import reported_to, warn
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 _ABOUT_CURRENT_DATA: Final = frozenset(
     kind.name
@@ -93,13 +94,14 @@ async def plan_and_begin(
             f"restore point {point.id} has the data that an earlier restore of {point.stack} "
             f"replaced; to choose another, see swarmpy stack backup {point.stack} --list"
         )
-    release = Release(StackRevision(), {})
+    release = Composition(StackRevision(), {})
     revisions = revisions_of(ctx.store.view, stack.id)
     if point.stack == stack.name and not request.data_only:
         release = release_for(point, revisions)
     revision = as_revision(release, revisions)
 
     def decide(tx: Transaction) -> RestoreStackResponse:
+        _reject_if_changed(tx.view, stack, request.base_revision)
         planner = _Planner(ctx, tx, tx.view.stacks.get(stack.id), point, revision)
         return planner.begin(request, release.returned)
 
@@ -116,7 +118,21 @@ async def plan_and_begin(
     if not request.dry_run:
         response = await ctx.write(decide)
     response.changes.extend(changes)
+    response.base_revision = revisions[-1].number if revisions else 0
     return response
+
+
+def _reject_if_changed(view: View, stack: Stack, base_revision: int) -> None:
+    """Raise StateConflict if the stack has changed since a plan. A revision of 0 matches any."""
+    for newest in revisions_of(view, stack.id)[-1:]:
+        if base_revision not in {0, newest.number}:
+            author = f" by {newest.deployed_by}" if newest.deployed_by else ""
+            reason = f" ({newest.reason})" if newest.reason else ""
+            raise StateConflict(
+                f"nothing was restored, because {stack.name} has changed since the plan: it now "
+                f"has revision {newest.number}{author}{reason}",
+                remedy="plan the restore again",
+            )
 
 
 def _applies_to(plan: RestoreStackResponse, finding: Finding) -> bool:

@@ -5,18 +5,31 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.core.release.history import REVISIONS_KEPT, as_shown, is_good, is_same_deployment
+from swarmpy.core.release.history import (
+    as_shown,
+    is_good,
+    is_same_deployment,
+    release_at,
+    releases_in,
+)
 from swarmpy.core.stack.origin import running_revision
 from swarmpy.core.storage.stack_restore.access import with_current_access
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.deploy import deployment
-from swarmpy.manager.deploy.history.stack_revisions import revisions_of
+from swarmpy.manager.deploy.history.records import can_record, next_record, objects_of
+from swarmpy.manager.deploy.history.stored import (
+    add_revision,
+    releases_of,
+    revisions_after,
+    revisions_of,
+)
 from swarmpy.manager.deploy.request_kinds import StoredRevision
 from swarmpy.pb.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
+    REVISION_KIND_RESTORE,
     REVISION_OUTCOME_SUCCEEDED,
     REVISION_OUTCOME_SUPERSEDED,
     REVISION_OUTCOME_UNKNOWN,
@@ -41,7 +54,7 @@ class _RestoredRevision(StoredRevision):
 
     def with_current_settings(self, view: View, spec: StackSpec) -> StackSpec:
         stack_id = view.stacks.resolve(spec.name).id
-        newest = revisions_of(view, stack_id)[-1]
+        newest = releases_of(view, stack_id)[-1]
         rows = view.services.by("stack_id", stack_id)
         services = {row.spec.name: row.spec for row in rows if not row.removing}
         routes = view.routes.by("stack_id", stack_id)
@@ -54,10 +67,11 @@ class _RestoredRevision(StoredRevision):
 
     def has_run_migrations(self, view: View, stack_id: str) -> bool:
         """A migration that has failed or was still running must not keep the others waiting."""
+        if self.returned or super().has_run_migrations(view, stack_id):
+            return True
         revisions = revisions_of(view, stack_id)
-        shown = (as_shown(row, revisions) for row in revisions)
-        has_succeeded = any(row.number == self.request.revision and is_good(row) for row in shown)
-        return has_succeeded or bool(self.returned)
+        release = release_at(revisions, self.request.revision)
+        return release is not None and is_good(as_shown(release, revisions))
 
 
 def _keep_certificate(view: View, stack_id: str, spec: StackSpec, name: str) -> None:
@@ -118,33 +132,40 @@ def _reason(stack: Stack, restore: StackRestore) -> str:
     return f"restored the data{source} from {format_utc_time(restore.at_ms)}"
 
 
-def close_history(tx: Transaction, stack: Stack, now_ms: int) -> None:
-    """Keep rollbacks and Git from returning to what ran on the data that a restore replaces."""
+def close_history(ctx: ManagerContext, tx: Transaction, stack: Stack) -> None:
+    """Record a restore, and keep rollbacks and Git from returning to what ran on the old data."""
     for row in tx.view.services.by("stack_id", stack.id):
         if not (row.removing or row.cron_job_id):
             with tx.services.edit(row.id) as service:
                 _close_service_history(tx, service)
-    revisions = {row.number: row for row in revisions_of(tx.view, stack.id)}
-    revisions.update((row.number, row) for _, row in tx.stack_revisions.written())
-    if not revisions:
+    releases = releases_in(revisions_after(tx, stack.id))
+    if not releases:
         return
-    newest = revisions[max(revisions)]
+    newest = releases[-1]
+    is_deployed = tx.view.stack_revisions.find(newest.id) is None
     with tx.stack_revisions.edit(newest.id) as revision:
         revision.has_restored_data = True
         if not revision.rollback.restored:  # otherwise its report says what runs
             revision.ClearField("rollback")
-        if tx.view.stack_revisions.find(newest.id):  # the restore has added no revision
-            reason = _reason(stack, stack.restore)
-            revision.restores.add(at_ms=now_ms, user=ACTOR.get(), reason=reason)
-            del revision.restores[:-REVISIONS_KEPT]
-        elif stack.restore.returned:
-            _set_origin(
-                revision, [row for x, row in revisions.items() if x <= stack.restore.revision]
-            )
-    target = revisions.get(stack.restore.revision, newest)
-    for number, later in revisions.items():
-        is_undone = target.number < number < newest.number and not is_same_deployment(later, target)
-        if is_undone and tx.stack_revisions.find(later.id):
+        if is_deployed:
+            revision.kind = REVISION_KIND_RESTORE
+            revision.stopped[:] = objects_of(tx, stack.id).stopped(revision.spec)
+        if is_deployed and stack.restore.returned:
+            _set_origin(revision, [x for x in releases if x.number <= stack.restore.revision])
+    _mark_undone(tx, releases, stack.restore.revision or newest.number)
+    if not is_deployed and can_record(tx.view, ctx.node_id):
+        record = next_record(tx, stack.id)
+        assert record is not None, "the stack has a history"
+        record.id, record.kind = ctx.ids.new_id(), REVISION_KIND_RESTORE
+        record.reason, record.deployed_by = _reason(stack, stack.restore), ACTOR.get()
+        add_revision(tx, record)
+
+
+def _mark_undone(tx: Transaction, releases: Sequence[StackRevision], restored: int) -> None:
+    """Mark the releases between the restored revision and the restore's own."""
+    earlier = [row for row in releases if row.number <= restored]
+    for later in releases[len(earlier) : -1]:
+        if not (earlier and is_same_deployment(later, earlier[-1])):
             with tx.stack_revisions.edit(later.id) as revision:
                 revision.rolled_back = True
 
