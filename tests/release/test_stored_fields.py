@@ -33,6 +33,16 @@ SAFE_TO_IGNORE: dict[str, str] = {
         f"Task.{name}": "it creates a new container for each task"
         for name in ("reuses", "set_aside", "is_on_trial")
     },
+    **{
+        f"StackRevision.{name}": "it treats every release as a deployment, as it always has"
+        for name in ("kind", "previous_release", "source_revision", "stopped", "stored_values")
+    },
+    "StoredValues.values": "its rollbacks return all variables, as they always have",
+    "Stack.last_revision": "it adds a revision only in a call, and those never conflict",
+    **{f"{name}.is_rotated": "it sees no rotation, as before" for name in ("Config", "Secret")},
+    "DeployStackRequest.as_stored": "it deploys every revision as it is stored",
+    "ListStackRevisionsRequest.with_records": "its history has none",
+    "RestoreStackRequest.base_revision": "its plans return none, so a client sends none",
     "Task.may_be_script": "it is only in assignments",
     "ServiceSpec.may_be_script": "it restarts the service after exit code 0, as it always has",
     "TaskStatus.changed_sources": "the node makes the task wait, and says why in its message",
