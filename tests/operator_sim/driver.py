@@ -35,7 +35,7 @@ FAULTS = {
     "firewall": "drop the packets between {node} and other nodes' tasks for {number} s",
     "flush": "flush the firewall of {node}, and restart its dockerd after {number} s",
     "clock": "set the clock of {node} a day ahead, and correct it after {number} s",
-    "unmount": f"unmount the disk at {DISK_PATH} on {{node}}, and mount it after {{number}} s",
+    "unmount": f"reboot {{node}} without the disk at {DISK_PATH}, and mount it after {{number}} s",
     "lose": "switch {node} off permanently",
     "kill": "kill the container of {name}",
     "hang": f"run sh -c '{HANG}' in {{number}} of the containers of {{name}}",
@@ -156,6 +156,10 @@ class Driver:
             )
         if step.action == "hang":
             await self._hang(step)
+        elif step.action == "unmount":
+            # A running container would keep its mount, so the host boots without the disk.
+            faults = (Step("power-cut", number=10), step)
+            await asyncio.gather(*(self._inject(one, result.node) for one in faults))
         elif step.action in FAULTS:
             await asyncio.gather(*(self._inject(step, node) for node in result.node.split(", ")))
         elif step.action == "leftover":

@@ -28,7 +28,11 @@ class Shop:
         self.repository = directory / "repository"
         (directory / "stack.yaml").write_text(stack)
         (directory / "password").write_text(PASSWORD)
-        self.run("init", *self.cluster._flags(self.host), environment=environment)
+        self.run("init", *self.cluster._flags(self.host))
+        if environment:  # only the daemon gets it, because libfaketime breaks the CLI's sleep
+            self.cluster.kill_node(self.host)
+            self.cluster.start_node(self.host, **environment)
+            until(lambda: not self.run("node", "ls", check=False).returncode, WAIT_S, "a start")
         self.run("stack", "deploy", "-c", str(directory / "stack.yaml"), "shop")
         password = ("--password-file", str(directory / "password"))
         added = self.run("repository", "add", "main", str(self.repository), *password)
