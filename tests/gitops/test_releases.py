@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy.core.release.history import releases_in
 from swarmpy.errors import ImageMissing
 from swarmpy.interfaces.registry import RegistryImage
 from tests.gitops.team import FOLLOW, simulated
@@ -84,7 +85,7 @@ async def test_an_unchanged_commit_neither_retries_a_failure_nor_reports_it_agai
     team.push("Edit the README", README_md="text")
     await team.run(NOW, 4)
     [problem] = await team.problems()
-    assert (bad in problem["cause"], len(team.view.stack_revisions)) == (True, 2)
+    assert (bad in problem["cause"], len(releases_in(team.view.stack_revisions))) == (True, 2)
 
 
 @simulated()
@@ -141,7 +142,7 @@ async def test_a_moved_tag_is_a_release_and_a_failed_digest_is_not_tried_again(t
     commit = team.push("Change the user", ALWAYS % "c")
     assert "FailedImageSkipped" in await team.run(NOW)
     await team.sleep(60)
-    assert (running(team), len(team.view.stack_revisions)) == (("2", "c"), 4)
+    assert (running(team), len(releases_in(team.view.stack_revisions))) == (("2", "c"), 4)
     await team.run(f"stack follow shop --approve {commit}", 4)
     registry.tags[TAG] = "3"
     team.push("A good image with a bad file", ALWAYS % "bad")

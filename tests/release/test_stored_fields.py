@@ -35,9 +35,9 @@ SAFE_TO_IGNORE: dict[str, str] = {
     },
     **{
         f"StackRevision.{name}": "it treats every release as a deployment, as it always has"
-        for name in ("kind", "previous_release", "source_revision", "stopped", "stored_values")
+        for name in ("kind", "previous_release", "source_revision", "stopped_names")
     },
-    "StoredValues.values": "its rollbacks return all variables, as they always have",
+    "StackRevision.stored_values": "its rollbacks return all variables, as they always have",
     "Stack.last_revision": "it adds a revision only in a call, and those never conflict",
     **{f"{name}.is_rotated": "it sees no rotation, as before" for name in ("Config", "Secret")},
     "DeployStackRequest.as_stored": "it deploys every revision as it is stored",

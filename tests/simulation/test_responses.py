@@ -5,6 +5,7 @@ import inspect
 import pytest
 
 from swarmpy.core.model.task import is_serving
+from swarmpy.core.release.history import releases_in
 from swarmpy.pb.http_pb2 import PoolAnswers
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PUBLISH_MODE_ROUTED
@@ -42,7 +43,8 @@ class Site:
                 ingress.count(task_id, self.status if "web:2" in images else 200)
 
     def state(self):
-        revisions = sorted(self.swarm.newest_view().stack_revisions, key=lambda row: row.number)
+        releases = releases_in(self.swarm.newest_view().stack_revisions)
+        revisions = sorted(releases, key=lambda row: row.number)
         return *names([revisions[-1].outcome]), *serving(self.swarm)
 
     async def error_responses(self):

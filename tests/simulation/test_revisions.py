@@ -1,5 +1,7 @@
 """Every change to a stack is a revision, and the newest one says what should run."""
 
+from contextlib import aclosing
+
 import pytest
 
 from swarmpy.core.cluster.capabilities import RECORDED_REVISIONS
@@ -221,6 +223,9 @@ async def test_undoing_applied_variables_returns_them_and_says_so(team):
     listed = await team.json("stack env ls shop")
     assert {row["name"]: row["applied"] for row in listed} == {"KEY": False, "UNUSED": True}
     assert "second" not in await team.run("stack history shop --format json")
+    async with aclosing(team.client().watch(["stacks"], stack="shop", outcomes=True)) as batches:
+        rows = (await anext(batches)).rows
+    assert (str(rows).count("previous_release"), "second" in str(rows)) == (2, False)
     await team.run(APPLY)
     assert web(team)[1] == "second"
     assert not any("KEY" in note for note in await notes(team))

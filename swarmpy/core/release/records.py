@@ -15,7 +15,12 @@ from swarmpy.core.model.file_versions import REFERENCES, File, family_of, newest
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.service import desired_replicas, phase, with_current_scale
-from swarmpy.core.release.composition import as_revision, choose_digests, reported_release
+from swarmpy.core.release.composition import (
+    Composition,
+    as_revision,
+    choose_digests,
+    reported_release,
+)
 from swarmpy.core.release.history import file_ids
 from swarmpy.core.stack.origin import running_revision
 from swarmpy.core.storage.binds.sources import workloads_of
@@ -37,7 +42,7 @@ class StackObjects:
     restored_ids: Collection[str]
     """The workloads that a restore has stopped, and will start again."""
 
-    def stopped(self, spec: StackSpec) -> list[str]:
+    def stopped_names(self, spec: StackSpec) -> list[str]:
         """Return the workloads of a spec that a user has stopped."""
         rows: dict[str, Service | CronJob] = {**self.services, **self.cron_jobs}
         return sorted(
@@ -49,7 +54,10 @@ class StackObjects:
 
 def describe(releases: Sequence[StackRevision], objects: StackObjects) -> StackRevision:
     """Return a record of what should run. It has no number, author or stored values yet."""
-    base = as_revision(reported_release(releases[-1], releases), releases)
+    release, returned = reported_release(releases[-1], releases)
+    numbers = {row.number for row in releases}
+    known = {name: number for name, number in returned.items() if number in numbers}
+    base = as_revision(Composition(release, known), releases)
     record = StackRevision(
         stack_id=base.stack_id,
         outcome=REVISION_OUTCOME_RECORDED,
@@ -62,7 +70,7 @@ def describe(releases: Sequence[StackRevision], objects: StackObjects) -> StackR
     _describe_workloads(record, objects)
     for kind in REFERENCES:
         _describe_files(record, kind, file_ids(base, kind), objects.files[kind])
-    record.stopped[:] = objects.stopped(record.spec)
+    record.stopped_names[:] = objects.stopped_names(record.spec)
     return record
 
 
@@ -164,9 +172,9 @@ def _changes(before: StackRevision, after: StackRevision) -> Iterator[tuple[str,
         for name in sorted(old_ids.keys() | new_ids.keys()):
             if old_ids.get(name) != new_ids.get(name):
                 yield f"{'changed' if name in new_ids else 'removed'} {kind}", name
-    stopped = set(before.stopped).intersection(new)
-    yield from (("stopped", name) for name in after.stopped if name not in stopped)
-    yield from (("started", name) for name in sorted(stopped) if name not in after.stopped)
+    stopped = set(before.stopped_names).intersection(new)
+    yield from (("stopped", name) for name in after.stopped_names if name not in stopped)
+    yield from (("started", name) for name in sorted(stopped) if name not in after.stopped_names)
     if before.spec.routes != after.spec.routes:
         yield "changed", "the routes"
 

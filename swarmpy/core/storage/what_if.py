@@ -248,7 +248,7 @@ class _Recovery:
     def _awaits_former_manager(self, survivor_ids: Collection[str]) -> bool:
         """Return whether a surviving volume could have moved to the lost node after the backup."""
         rows = (row for row in self._state.cluster.volumes if owner_id(row) in survivor_ids)
-        return any(is_bound(row) and has_identity(row) and not row.removing for row in rows)
+        return any(has_identity(row) and not row.removing for row in rows)
 
     def _restore_notes(self, repository: Repository, kept: Collection[str]) -> Iterator[str]:
         saved = format_utc_time(repository.state_backup.snapshot_at_ms)

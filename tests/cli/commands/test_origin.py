@@ -211,7 +211,7 @@ def test_a_password_is_followed_into_a_secret(deploy):
 
 
 @pytest.mark.parametrize("is_secret", [False, True])
-def test_restoring_the_password_after_a_failed_deployment_is_no_risk(deploy, is_secret):
+def test_restoring_the_password_after_a_failed_deployment_is_a_risk(deploy, is_secret):
     def set_password(value):
         Path(".env").write_text(f"PASSWORD={value}")
 
@@ -229,9 +229,9 @@ def test_restoring_the_password_after_a_failed_deployment_is_no_risk(deploy, is_
     set_password("three")
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
     set_password("one")
-    assert "InitialPasswordChanged" not in deploy("--fail-on", "risk")
-    set_password("two")
     assert "InitialPasswordChanged" in deploy("--fail-on", "risk", code=6)
+    set_password("two")
+    assert "InitialPasswordChanged" not in deploy("--fail-on", "risk")
 
 
 def test_a_password_that_a_failed_deployment_has_introduced_is_still_guarded(deploy):
@@ -342,8 +342,7 @@ def test_accept_lets_only_the_named_findings_pass_once(run, shop, deploy, person
     assert deploy(*live) == {"FilesChanged", "LastHostRemoved", "InitialPasswordChanged"}
     deploy("--yes", code=6)
     rollback = ("stack", "rollback", "--fail-on", "risk", "--accept", "LastHostRemoved")
-    assert run(*rollback).exit_code == 6
-    assert run(*rollback, "--accept", "InitialPasswordChanged").exit_code == 0
+    assert "today's value of POSTGRES_PASSWORD" in run(*rollback).stderr
     unknown = run("stack", "deploy", "--accept", "stalechekout")
     assert (unknown.exit_code, "did you mean 'StaleCheckout'" in unknown.stderr) == (2, True)
 

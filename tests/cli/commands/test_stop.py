@@ -4,6 +4,7 @@ import pytest
 
 from swarmpy import SyncClient
 from swarmpy.core.model.task import is_live
+from swarmpy.core.release.history import releases_in
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
 from tests.operator_sim.compose import WORKLOAD
 from tests.simulation.test_deployment_report import report
@@ -71,7 +72,7 @@ def problems():
 
 
 def test_a_stop_and_a_start_follow_the_dependencies_and_repeat_nothing(ok, swarm):
-    revisions = len(swarm.rows("revisions")), len(swarm.rows("stack_revisions"))
+    revisions = len(swarm.rows("revisions")), len(releases_in(swarm.rows("stack_revisions")))
     ok("stack stop")
     assert not live(swarm)
     last_web_ms = max(task.status.since_ms for task in tasks(swarm, "web"))
@@ -90,7 +91,10 @@ def test_a_stop_and_a_start_follow_the_dependencies_and_repeat_nothing(ok, swarm
     assert live(swarm) == {"web", "db", "agent"}
     assert tasks(swarm, "web")[2].created_at_ms >= tasks(swarm, "db")[1].status.since_ms
     assert [len(tasks(swarm, name)) for name in ("migrate", "seed", "web")] == [1, 1, 4]
-    assert (len(swarm.rows("revisions")), len(swarm.rows("stack_revisions"))) == revisions
+    assert (
+        len(swarm.rows("revisions")),
+        len(releases_in(swarm.rows("stack_revisions"))),
+    ) == revisions
     assert not problems()
     started_ms = tasks(swarm, "db")[1].created_at_ms
     swarm.run_for(310)
@@ -127,7 +131,7 @@ def test_these_start_a_stopped_stack(ok, swarm, command):
     ok(command)
     assert live(swarm) == {"web", "db", "agent"}
     assert not swarm.only("cron_jobs").stopped
-    assert len(swarm.rows("stack_revisions")) == (2 if "deploy" in command else 1)
+    assert len(releases_in(swarm.rows("stack_revisions"))) == (2 if "deploy" in command else 1)
     assert len(tasks(swarm, "migrate")) == 1
     ok("stack plan")
 
@@ -154,7 +158,9 @@ def test_these_change_a_stopped_service_without_starting_it(ok, swarm, tmp_path,
     swarm.run_for(10)
     db = swarm.find("services", "shop_db")
     assert {task.spec_version for task in tasks(swarm, "db") if is_live(task)} == {db.spec_version}
-    assert {row.outcome for row in swarm.rows("stack_revisions")} == {REVISION_OUTCOME_SUCCEEDED}
+    assert {row.outcome for row in releases_in(swarm.rows("stack_revisions"))} == {
+        REVISION_OUTCOME_SUCCEEDED
+    }
 
 
 def test_stopping_an_update_that_a_user_has_paused_is_a_risk(ok, tmp_path):
@@ -173,7 +179,9 @@ def test_a_deployment_that_a_stop_interrupts_is_judged_after_the_start(ok, swarm
     ok("stack start")
     swarm.run_for(10)
     assert "failed" not in ok("stack history") + ok("service history shop_db")
-    assert {row.outcome for row in swarm.rows("stack_revisions")} == {REVISION_OUTCOME_SUCCEEDED}
+    assert {row.outcome for row in releases_in(swarm.rows("stack_revisions"))} == {
+        REVISION_OUTCOME_SUCCEEDED
+    }
 
 
 def test_a_new_version_does_not_wait_for_a_stopped_dependency(ok):

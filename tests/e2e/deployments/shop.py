@@ -161,7 +161,7 @@ class Shop:
 
     def outcomes(self) -> list[str]:
         history = self.cluster.json(self.cluster.hosts[1], "stack", "history", "shop")
-        return [revision["outcome"] for revision in history]
+        return [row["outcome"] for row in history if row["outcome"] != "recorded"]
 
     def problems(self) -> set[tuple[str, str]]:
         """Return the name and reason of each problem in `status`, whose exit code must agree."""

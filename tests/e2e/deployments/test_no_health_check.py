@@ -93,7 +93,7 @@ class Stack:
 
     def outcomes(self):
         history = self.cluster.json(self.cluster.hosts[1], "stack", "history", "plain")
-        return [revision["outcome"] for revision in history]
+        return [row["outcome"] for row in history if row["outcome"] != "recorded"]
 
 
 @pytest.fixture(scope="module")

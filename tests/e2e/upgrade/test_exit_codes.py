@@ -15,7 +15,8 @@ def test_the_history_has_the_failure_that_either_client_reports(swarm):
         argv = ("stack", "deploy", "--resolve-image", "never", "-c", "-", stack)
         file = json.dumps({"services": {"web": web}})
         swarm.swarmpy(1, *argv, stdin=file, code=code, environment=environment, timeout_s=100)
-        return swarm.json(1, "stack", "history", stack)[-1]["outcome"]
+        outcomes = [row["outcome"] for row in swarm.json(1, "stack", "history", stack)]
+        return [outcome for outcome in outcomes if outcome != "recorded"][-1]
 
     swarm.init(1)
     for name, environment in (("new", {}), ("old", environment_for(release_tree(LATEST)))):

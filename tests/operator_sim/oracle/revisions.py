@@ -60,7 +60,7 @@ def _services(result: StepResult) -> dict[str, dict]:
 def _newest_revision(result: StepResult) -> Iterator[Violation]:
     newest, actual = result.newest, _services(result)
     described = {
-        spec["name"]: _facts(spec, is_stopped=spec["name"] in newest["stopped"])
+        spec["name"]: _facts(spec, is_stopped=spec["name"] in newest["stopped_names"])
         for spec in newest["spec"]["services"]
     }
     for name, facts in described.items():

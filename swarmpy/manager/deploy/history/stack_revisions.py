@@ -176,7 +176,7 @@ def _describe(
         if (written := tx.cron_jobs.find(cron_job.id)) is not None and not written.removing:
             revision.image_digests.update(written.image_digests)
     revision.image_digests.update(common_digests(services))
-    revision.stopped[:] = objects_of(tx, stack.id).stopped(spec)
+    revision.stopped_names[:] = objects_of(tx, stack.id).stopped_names(spec)
     return revision
 
 

@@ -149,7 +149,7 @@ def close_history(ctx: ManagerContext, tx: Transaction, stack: Stack) -> None:
             revision.ClearField("rollback")
         if is_deployed:
             revision.kind = REVISION_KIND_RESTORE
-            revision.stopped[:] = objects_of(tx, stack.id).stopped(revision.spec)
+            revision.stopped_names[:] = objects_of(tx, stack.id).stopped_names(revision.spec)
         if is_deployed and stack.restore.returned:
             _set_origin(revision, [x for x in releases if x.number <= stack.restore.revision])
     _mark_undone(tx, releases, stack.restore.revision or newest.number)
