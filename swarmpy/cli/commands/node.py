@@ -385,10 +385,13 @@ def rm(
         bool, typer.Option("--force", "-f", help="Remove a node even if it is not down.")
     ] = False,
 ) -> None:
-    """Remove one or more nodes that are down."""
+    """Remove one or more nodes that are down, or declare a former manager's data lost."""
     with SyncClient.connect() as client:
         for node in nodes:
-            volumes = listed_volumes(client, node=node)
+            try:
+                volumes = listed_volumes(client, node=node)
+            except NotFound:  # a restore has removed a former manager, and volumes still await it
+                volumes = []
             client.remove_node(node, force=force)
             render.echo(node)
             report_left_behind(node, volumes)
