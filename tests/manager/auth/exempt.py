@@ -55,7 +55,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemovePushedImageRequest": "namespace",
         "ApplyObjectsRequest": "stacks declared networks care unsized",
         "DeleteObjectsRequest": "objects",
-        "DeployStackRequest": "spec revision keep_content",
+        "DeployStackRequest": "spec revision as_stored keep_content",
         "RemoveStackRequest": "stack volumes",
         "CreateServiceRequest": "spec",
         "CreateCronJobRequest": "spec",
@@ -97,7 +97,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "VolumeFileQuery": "path list",
         "BackupStackRequest": "stack",
         "RestoreStackRequest": "stack point_id not_after_ms source data_only allow_incomplete "
-        "force dry_run no_backup",
+        "force dry_run no_backup base_revision",
         "CancelStackRestoreRequest": "stack",
         "SnapshotVolumeRequest": "volume repository",
         "RestoreVolumeFrame": "volume force data end cancel",
