@@ -3830,7 +3830,7 @@ class StackRevision(_message.Message):
     RESTORES_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     PREVIOUS_RELEASE_FIELD_NUMBER: _builtins.int
-    SOURCE_REVISION_FIELD_NUMBER: _builtins.int
+    SOURCE_RELEASE_FIELD_NUMBER: _builtins.int
     STOPPED_NAMES_FIELD_NUMBER: _builtins.int
     STORED_VALUES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -3858,8 +3858,8 @@ class StackRevision(_message.Message):
     kind: Global___RevisionKind.ValueType
     previous_release: _builtins.int
     """the number of the last release before it; 0 before 0.8"""
-    source_revision: _builtins.int
-    """the one that a rollback or a restore has deployed"""
+    source_release: _builtins.int
+    """of the revision that a rollback or a restore has deployed"""
     @_builtins.property
     def origin(self) -> Global___DeploymentOrigin:
         """a rollback has that of its target, without the user"""
@@ -3945,13 +3945,13 @@ class StackRevision(_message.Message):
         restores: _abc.Iterable[Global___DataRestore] | None = ...,
         kind: Global___RevisionKind.ValueType = ...,
         previous_release: _builtins.int = ...,
-        source_revision: _builtins.int = ...,
+        source_release: _builtins.int = ...,
         stopped_names: _abc.Iterable[_builtins.str] | None = ...,
         stored_values: Global___StoredValues | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "inputs", b"inputs", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec", "stored_values", b"stored_values"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "kind", b"kind", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "previous_release", b"previous_release", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "source_revision", b"source_revision", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "stopped_names", b"stopped_names", "stored_values", b"stored_values", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "kind", b"kind", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "previous_release", b"previous_release", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "source_release", b"source_release", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "stopped_names", b"stopped_names", "stored_values", b"stored_values", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -35,7 +35,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     },
     **{
         f"StackRevision.{name}": "it treats every release as a deployment, as it always has"
-        for name in ("kind", "previous_release", "source_revision", "stopped_names")
+        for name in ("kind", "previous_release", "source_release", "stopped_names")
     },
     "StackRevision.stored_values": "its rollbacks return all variables, as they always have",
     "Stack.last_revision": "it adds a revision only in a call, and those never conflict",

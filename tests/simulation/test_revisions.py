@@ -328,3 +328,89 @@ async def test_a_history_gets_its_revision_once_every_manager_can_read_it(team):
     await team.sleep(5)
     assert (await history(team))[-1] == ("automatic", "recorded", "scaled shop_web to 3")
     assert team.tasks() == tasks
+
+
+@simulated()
+async def test_a_rollback_keeps_a_rotation_from_before_its_release(team):
+    await deploy(team)
+    await rotate(team, "secret", "token", "second")
+    await rotate(team, "config", "site", "edited")
+    release = SHOP.replace("web:1", "web:2").replace("content: first", "content: edited")
+    await deploy(team, release, token="second")
+    await team.run(ROLLBACK)
+    assert web(team) == ("web:1", "none", "second", "edited")
+
+
+@simulated()
+async def test_undoing_applied_variables_keeps_an_earlier_update(team):
+    await team.run(f"{SET} KEY=first")
+    await deploy(team)
+    await team.run("service update --image web:2 --env-add OWN=1 shop_web")
+    await team.run(f"{SET} KEY=second")
+    await team.run(APPLY)
+    assert (await history(team))[-1] == ("automatic", "recorded", "kept: updated shop_web")
+    await team.run(ROLLBACK)
+    assert web(team)[:2] == ("web:2", "first")
+    assert containers(team, "web")[0].environment["OWN"] == "1"
+
+
+@simulated()
+async def test_a_rollback_after_an_automatic_one_undoes_no_scale(team):
+    await deploy(team)
+    await deploy(team, SHOP.replace("web:1", "crash:2"), exit_code=RolledBack.exit_code)
+    await team.run("service scale shop_web=3")
+    await team.run(ROLLBACK)
+    assert len(containers(team, "web")) == 3
+
+
+@simulated()
+async def test_a_variable_differs_if_its_secret_was_rotated_or_it_was_removed(team):
+    async def is_applied():
+        listed = {row["name"]: row["applied"] for row in await team.json("stack env ls shop")}
+        assert listed["TOKEN"] != any("TOKEN" in note for note in await notes(team))
+        return listed["TOKEN"]
+
+    await team.run(f"{SET} KEY=1 TOKEN=first")
+    await deploy(team, SHOP.replace("{file: token}", "{environment: TOKEN}"))
+    await rotate(team, "secret", "token", "rotated")
+    assert not await is_applied()
+    await team.run(f"{SET} TOKEN=rotated")
+    assert await is_applied()
+    await team.run(APPLY)
+    await team.run(f"{SET} TOKEN=first")
+    assert "OldValueReturns" in await team.run(APPLY, 6)
+    await team.run("stack env rm shop KEY")
+    assert any("KEY" in note for note in await notes(team))
+
+
+def let_tasks_fail(team, **settings):
+    for host in team.cluster.hosts.values():
+        host.runtime.settings_of = lambda one: settings if one.image.startswith("bad") else {}
+
+
+@simulated()
+async def test_an_update_during_a_bad_deployment_does_not_cancel_its_rollback(team):
+    let_tasks_fail(team, prepare_s="20", exit_after_s="0.1", exit_code="1")
+    await deploy(team)
+    await deploy(team, SHOP.replace("web:1", "bad:2").replace("worker:1", "worker:2"), "--detach")
+    await team.sleep(8)
+    await team.run("service update --env-add OWN=1 --detach shop_web")
+    await team.sleep(120)
+    assert team.images() == ["web:1", "worker:1"]
+    assert "bad:2" not in await team.run("stack export shop")
+    assert (await history(team))[1][1] == "failed"
+
+
+@simulated()
+async def test_applying_variables_twice_does_not_cancel_a_rollback(team):
+    let_tasks_fail(team, exit_after_s="20", exit_code="1")
+    await team.run(f"{SET} KEY=first")
+    await deploy(team)
+    await team.sleep(330)
+    await deploy(team, SHOP.replace("web:1", "bad:2"))
+    await team.run(f"{SET} KEY=second")
+    for _ in range(2):
+        await team.run(f"{APPLY} --detach")
+        await team.sleep(60)
+    await team.sleep(400)
+    assert web(team)[0] == "web:1"

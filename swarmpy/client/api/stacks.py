@@ -27,6 +27,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.deployment_report_pb2 import DeploymentReport
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
+    REVISION_KIND_VARIABLES,
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     StackRevision,
@@ -209,9 +210,10 @@ class StackCalls(Calls):
 
         Raises NotFound: there is none that differs from the stack.
         """
-        from swarmpy.core.release.history import is_good, rollback_target  # noqa: PLC0415
+        from swarmpy.core.release.history import is_good, releases_in, rollback_target  # noqa: PLC0415
 
-        revisions = await self.stack_revisions(name)
+        history = await self.stack_revisions(name, with_records=True)
+        revisions = releases_in(history)
         if revisions and is_good(revisions[-1]) and await self._has_left(name, revisions[-1]):
             return revisions[-1]
         target = rollback_target(revisions)
@@ -221,6 +223,10 @@ class StackCalls(Calls):
                 remedy=f"choose one from swarmpy stack history {name} with --to REVISION, or "
                 "deploy a corrected manifest",
             )
+        newest = revisions[-1]
+        # Applying variables has kept the changes of commands, so its undo keeps them too.
+        if newest.kind == REVISION_KIND_VARIABLES and target.number == newest.previous_release:
+            return [row for row in history if row.number < newest.number][-1]
         return target
 
     async def _has_left(self, name: str, revision: StackRevision) -> bool:

@@ -40,12 +40,15 @@ def releases_in(revisions: Iterable[StackRevision]) -> list[StackRevision]:
     return list(filter(is_release, revisions))
 
 
+def release_number(revision: StackRevision) -> int:
+    """Return the number of a release, or for a record that of the release before it."""
+    return revision.number if is_release(revision) else revision.previous_release
+
+
 def release_at(revisions: Sequence[StackRevision], number: int) -> StackRevision | None:
-    """Return the release with this number, or the one after which that record was written."""
-    row = next((row for row in revisions if row.number == number), None)
-    if row is None or is_release(row):
-        return row
-    return next((one for one in revisions if one.number == row.previous_release), None)
+    """Return the release of the revision with this number, unless either has expired."""
+    numbers = {release_number(row) for row in revisions if row.number == number}
+    return next((row for row in revisions if row.number in numbers), None)
 
 
 def new_stack_revision(
@@ -134,7 +137,7 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
         if not is_good(revision) or revision.rolled_back:
             continue
         # A rollback differs from its source if it has kept later values.
-        is_source = revision.number == revisions[-1].source_revision
+        is_source = revision.number == revisions[-1].source_release
         is_current = is_source or is_same_deployment(revision, revisions[-1])
         if not is_current and not _has_failed_since(revision, later):
             return revision

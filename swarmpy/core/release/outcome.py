@@ -8,8 +8,9 @@
 | superseded  | the stack or one of its services was changed again while it was in progress        |
 
 The conversions of the volumes whose standby setting it changed count as its services do.
-A failed revision can still succeed, for example after `service resume`. A revision that has
-succeeded fails only if the verdict of one of its services is revoked (core/release/verdict.py).
+A command does not cancel a rollback, so a superseded revision can still fail while it is the
+newest. A failed revision can still succeed, for example after `service resume`. A revision
+that has succeeded fails only if the verdict of one of its services is revoked (verdict.py).
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -108,6 +109,19 @@ def revocation(
                 return Assessment(verdict.outcome, f"{verdict.message}; {remedy}", failure=failure)
             if has_succeeded and verdict.outcome == REVISION_OUTCOME_SUPERSEDED:
                 return Assessment(verdict.outcome, verdict.message)
+    return None
+
+
+def failure_after_command(revision: StackRevision, verdicts: Verdicts) -> Assessment | None:
+    """Return the failure of the newest release, if a command has superseded it too early."""
+    if revision.outcome != REVISION_OUTCOME_SUPERSEDED or revision.had_succeeded:
+        return None
+    for entry in revision.rollback.services:
+        key = entry.name, revision.spec_versions.get(entry.name, 0)
+        verdict = verdicts.get(key, Revision()).verdict
+        if verdict.outcome == REVISION_OUTCOME_FAILED:
+            failure = DeploymentFailure(kind=FAILURE_KIND_UNHEALTHY, service=entry.name)
+            return Assessment(verdict.outcome, verdict.message, failure=failure)
     return None
 
 

@@ -14,8 +14,9 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.message import Message
 
 from swarmpy.core.model.fields import is_map
+from swarmpy.core.model.file_versions import family_of, version_number
 from swarmpy.core.stack.spec_diff import items_by_key
-from swarmpy.pb.objects_pb2 import StackRevision
+from swarmpy.pb.objects_pb2 import Secret, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 
 DISTINCTIVE_CHARS: Final = 4
@@ -121,8 +122,7 @@ def _changed(value: Any, counterpart: Any, change: Change) -> Any:
     elif isinstance(value, str):
         return change(value, counterpart or "")
     elif isinstance(value, bytes):
-        texts = (one.decode(errors="surrogateescape") for one in (value, counterpart or b""))
-        return change(*texts).encode(errors="surrogateescape")
+        return change(_text(value), _text(counterpart or b"")).encode(errors="surrogateescape")
     elif type(value) is int:
         return int(change(str(value), str(counterpart or 0)))
     return value
@@ -143,14 +143,13 @@ def later_values(
     ]
 
 
-def values_in_use(
-    spec: StackSpec, older: StackRevision, newer: Mapping[str, str]
-) -> dict[str, str]:
-    """Return the variables of a spec that has those of an `older` revision, or `newer` ones."""
-    old_values = older.stored_values.values
-    replacements = [Replacement(name, old_values.get(name, ""), newer[name]) for name in newer]
+def values_in_use(spec: StackSpec, older: StackRevision, newer: StackRevision) -> dict[str, str]:
+    """Return the variables of a spec that mixes two revisions. One that has both values is old."""
+    old_values, new_values = older.stored_values.values, newer.stored_values.values
+    replacements = (Replacement(x, old_values.get(x, ""), new_values[x]) for x in new_values)
     differing = [one for one in replacements if one.old != one.new]
     replaced = replace_values(deepcopy(older.spec), spec, differing)
+    replaced -= returning_values(spec, newer.spec, differing)
     items = chain.from_iterable(getattr(spec, table) for table in _TABLES)
     data = b"".join(item.SerializeToString() for item in items)
 
@@ -158,8 +157,8 @@ def values_in_use(
         return bool(value and value.encode() in data)
 
     values = {}
-    for name in {*old_values, *newer}:
-        old, new = old_values.get(name), newer.get(name)
+    for name in {*old_values, *new_values}:
+        old, new = old_values.get(name), new_values.get(name)
         # The fields may differ in more than values, so the whole spec is searched too.
         is_replaced = name in replaced or (not occurs(old) and (new is None or occurs(new)))
         if (value := new if is_replaced else old) is not None:
@@ -167,14 +166,33 @@ def values_in_use(
     return values
 
 
-def unapplied_variables(running: StackRevision, stored: Mapping[str, str]) -> Iterator[str]:
-    """Yield the `stored` variables that a revision uses with another value."""
+def unapplied_variables(
+    running: StackRevision, stored: Mapping[str, str], secrets: Sequence[Secret] = ()
+) -> Iterator[str]:
+    """Yield the variables that a revision uses with another value than the stored one, or none.
+
+    `secrets` are all versions of its stack's secrets.
+    """
     if not running.HasField("stored_values"):
         return
-    values, inputs = running.stored_values.values, running.inputs
-    differing = [name for name in sorted(stored) if stored[name] != values.get(name)]
+    rotated = _rotated_contents(secrets)
+    values = {name: rotated.get(one, one) for name, one in running.stored_values.values.items()}
+    differing = [
+        name for name in sorted({*stored, *values}) if stored.get(name) != values.get(name)
+    ]
     if not differing:
         return
-    used = {*re.findall(r"[\w.]+", running.spec.source), *inputs.set_variables}
-    used.update(name for file in inputs.env_files for name in file.names)
+    used = {*re.findall(r"[\w.]+", running.spec.source), *running.inputs.set_variables}
+    used.update(name for file in running.inputs.env_files for name in file.names)
     yield from (name for name in differing if name in used)
+
+
+def _rotated_contents(secrets: Sequence[Secret]) -> dict[str, str]:
+    """Return the earlier contents of the rotated secrets, each with the content of today."""
+    newest = {family_of(row): row for row in sorted(secrets, key=version_number)}
+    pairs = ((row, newest[family_of(row)]) for row in secrets)
+    return {_text(old.spec.data): _text(new.spec.data) for old, new in pairs if new.is_rotated}
+
+
+def _text(data: bytes) -> str:
+    return data.decode(errors="surrogateescape")

@@ -9,11 +9,12 @@ from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionO
 from swarmpy.core.release.outcome import (
     StackState,
     evaluate_outcome,
+    failure_after_command,
     is_open,
     revocation,
     set_outcome,
 )
-from swarmpy.core.release.rollback.services import Rollback
+from swarmpy.core.release.rollback.services import RECENT_MS, Rollback
 from swarmpy.core.release.rollback.summary import summary
 from swarmpy.core.release.rollback.target import RollbackTarget
 from swarmpy.core.release.verdict import Assessment
@@ -164,6 +165,8 @@ def _with_revocations(
     created_ms = {x.spec.name: x.created_at_ms for x in view.services.by("stack_id", stack_id)}
     for row in revisions:
         found = revocation(row, verdicts, created_ms)
+        if found is None and row is revisions[-1] and now_ms < row.updated_at_ms + RECENT_MS:
+            found = failure_after_command(row, verdicts)
         if row.outcome == REVISION_OUTCOME_IN_PROGRESS and row is not revisions[-1]:
             # An older release has stored the next revision without closing this one.
             found = Assessment(REVISION_OUTCOME_SUPERSEDED)

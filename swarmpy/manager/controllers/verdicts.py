@@ -15,11 +15,12 @@ from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.deploy.history.probation import attribute_failure
+from swarmpy.manager.deploy.history.probation import attribute_failure, join_unfinished_release
 from swarmpy.manager.deploy.history.service_revisions import current_revision
 from swarmpy.manager.deploy.rollback.removed_services import is_successor
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
     Service,
@@ -176,10 +177,12 @@ def neighbors_of(
 def _new_rollback_target(
     view: View, service: Service, stored: Verdict, decision: Decision
 ) -> Action | None:
-    """Return what must be stored before a decision fails a version's probation."""
+    """Return what must be stored before a decision fails a version."""
     if verdict.has_failed_probation(stored):
         return None
-    for action in decision.actions:
-        if isinstance(action, SetVerdict) and verdict.has_failed_probation(action.verdict):
+    for action in (one for one in decision.actions if isinstance(one, SetVerdict)):
+        if verdict.has_failed_probation(action.verdict):
             return attribute_failure(view, service, action.verdict)
+        if action.verdict.outcome == REVISION_OUTCOME_FAILED != stored.outcome:
+            return join_unfinished_release(view, service)
     return None

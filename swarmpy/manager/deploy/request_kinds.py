@@ -16,6 +16,7 @@ from swarmpy.manager.deploy.history import stack_revisions
 from swarmpy.manager.deploy.history.records import running_stack
 from swarmpy.manager.deploy.history.stored import releases_of, revisions_of
 from swarmpy.manager.queries.stack_state import Pruning
+from swarmpy.manager.queries.stack_variables import readable_values
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import REVISION_KIND_DEPLOYMENT, REVISION_KIND_VARIABLES
@@ -160,7 +161,8 @@ class Rollback(StoredRevision):
         target = next(row for row in revisions if row.number == self.request.revision)
         releases = releases_in(revisions)
         running = running_stack(view, releases)
-        rollback = ManualRollback(target, spec, *running, releases, view.secrets.find)
+        files = {kind: view.table(f"{kind}s").by("stack_id", stack_id) for kind in REFERENCES}
+        rollback = ManualRollback(target, spec, *running, releases, files)
         recorded, applied = rollback.specs()
         for finding in rollback.findings(recorded):
             warn(finding)
@@ -182,9 +184,14 @@ class StoredVariables(WholeFile):
             return spec, spec
         _, running = running_stack(view, releases)
         applied = with_variable_changes(running, spec, (row.spec for row in earlier))
+        used, stored = releases[-1].stored_values.values, readable_values(view, spec.name)
+        changed = {value.encode() for name, value in stored.items() if value != used.get(name)}
         for kind, file in _undone_rotations(view, applied):
-            rotated = (one for one in getattr(running, f"{kind}s") if one.name == file.name)
-            file.CopyFrom(next(rotated, file))
+            if file.data in changed:  # the user has stored the earlier content again
+                warn(ROTATION_UNDONE(file.name, kind=kind))
+            else:
+                rotated = (one for one in getattr(running, f"{kind}s") if one.name == file.name)
+                file.CopyFrom(next(rotated, file))
         validate_stack(applied)
         return merged(applied, spec), applied
 

@@ -2,8 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from swarmpy.core.release.values import unapplied_variables
-from swarmpy.manager.deploy.history.stored import revisions_of
+from swarmpy.manager.deploy.history.stored import unapplied_in
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import HealthProblem
 from swarmpy.pb.stack_variables_pb2 import StackVariables
@@ -21,11 +20,12 @@ def variable_notes(
 
 def _notes(view: View, stored: StackVariables) -> Iterator[HealthProblem]:
     for stack in view.stacks.by("name", stored.name):
-        newest = revisions_of(view, stack.id)[-1:]
-        names = [name for row in newest for name in unapplied_variables(row, stored.values)]
+        names = unapplied_in(view, stack.id, stored.values)
+        follows_git = bool(view.git_sources.by("name", stack.name))
+        if follows_git:  # its write-only variables are stored elsewhere
+            names = [name for name in names if name in stored.values]
         if not names:
             continue
-        follows_git = bool(view.git_sources.by("name", stack.name))
         command = f"follow {stack.name} --now" if follows_git else f"env apply {stack.name}"
         yield HealthProblem(
             reason="VariablesNotApplied",
@@ -35,5 +35,5 @@ def _notes(view: View, stored: StackVariables) -> Iterator[HealthProblem]:
             namespace=stack.name,
             cause=f"stack {stack.name} runs with another value than the stored one of "
             + ", ".join(names),
-            remedy=f"to apply the stored ones: swarmpy stack {command}",
+            remedy=f"store the value that runs, or apply the stored one: swarmpy stack {command}",
         )

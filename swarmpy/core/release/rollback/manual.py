@@ -1,26 +1,33 @@
 """Decides what `stack rollback` keeps of the stack that runs.
 
 It returns code. It keeps the replica counts that commands have set, the passwords of databases,
-and the variables and secrets that were changed after the release that it undoes. If nothing else
-is left to undo, the user must mean those, so it gives them up in that order.
+the variables and secrets that were changed after the release that it undoes, and the rotations
+from before that. If nothing else is left to undo, the user must mean those, so it gives them up
+in that order.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 from swarmpy.core.findings.catalogue.values import OLD_VALUE_RETURNS, VALUES_KEPT
-from swarmpy.core.model.file_versions import same_content, secret_references
+from swarmpy.core.model.file_versions import (
+    File,
+    family_of,
+    same_content,
+    secret_references,
+    version_number,
+)
 from swarmpy.core.model.service import with_current_scale
 from swarmpy.core.release.history import file_ids
 from swarmpy.core.release.values import Replacement, later_values, replace_values, returning_values
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.passwords import Version, replaced_passwords
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Secret, Service, StackRevision
-from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec, TaskSpec
+from swarmpy.pb.objects_pb2 import Service, StackRevision
+from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 
 _COMPARED: Final = ("services", "cron_jobs", "routes", "configs", "secrets")
 
@@ -35,7 +42,8 @@ class ManualRollback:
     running_spec: StackSpec
     releases: Sequence[StackRevision]
     """Oldest first."""
-    find_secret: Callable[[str], Secret | None]
+    files: Mapping[str, Sequence[File]]
+    """"config" or "secret" -> all versions that the stack has."""
 
     def specs(self) -> tuple[StackSpec, StackSpec]:
         """Return the spec for the new revision, and the same with today's replica counts."""
@@ -45,19 +53,23 @@ class ManualRollback:
         scaled = self._with_manual_scales(with_passwords)
         if self._changes_stack(scaled):
             return with_passwords, scaled
-        candidates = (with_passwords, with_values, self.target_spec)
-        spec = next(filter(self._changes_stack, candidates), with_passwords)
-        return spec, spec
+        # An automatic rollback may have left nothing to undo, so only a named target ends a scale.
+        is_named = self.target not in self.releases[:-1]
+        for spec in (with_passwords, with_values, self.target_spec):
+            applied = spec if is_named else self._with_manual_scales(spec)
+            if self._changes_stack(applied):
+                return spec, applied
+        return with_passwords, scaled
 
     def findings(self, spec: StackSpec) -> Iterator[Finding]:
         """Yield a note for the values that `spec` keeps, and a risk for each that it cannot."""
         old = returning_values(spec, self.running_spec, self._variables)
         secrets = {one.name: one for one in spec.secrets}
-        old.update(x.name for x in self._later_secrets if not same_content(x, secrets[x.name]))
+        old.update(x.name for x in self._kept_secrets if not same_content(x, secrets[x.name]))
         yield from map(OLD_VALUE_RETURNS, sorted(old))
         replacements = [*self._variables, *self._passwords()]
         kept = replace_values(deepcopy(self.target_spec), spec, replacements)
-        kept.update(one.name for one in self._later_secrets)
+        kept.update(one.name for one in self._kept_secrets)
         if names := sorted(kept - old):
             yield VALUES_KEPT(*names)
 
@@ -71,16 +83,30 @@ class ManualRollback:
         return later_values(self.target, self._undone, self.running)
 
     @cached_property
-    def _later_secrets(self) -> list[SecretSpec]:
-        """The target's secrets that were changed after the undone release, as they are now."""
-        ids = file_ids(self._undone, "secret")
-        shared = {one.name for one in self.target_spec.secrets} - self._project_files
-        found = []
-        for secret in (one for one in self.running_spec.secrets if one.name in shared):
-            earlier = self.find_secret(ids.get(secret.name, ""))
+    def _kept_secrets(self) -> list[Any]:
+        """The target's secrets that get another content, each with that."""
+        found = {one.name: one for one in self._earlier_rotations("secret")}
+        ids, by_id = file_ids(self._undone, "secret"), {x.id: x for x in self.files["secret"]}
+        for secret in self.running_spec.secrets:
+            earlier = by_id.get(ids.get(secret.name, ""))
             if earlier is not None and not same_content(earlier.spec, secret):
-                found.append(secret)
-        return found
+                found[secret.name] = secret
+        return [
+            found[one.name]
+            for one in self.target_spec.secrets
+            if one.name in found.keys() - self._project_files
+            and not same_content(one, found[one.name])
+        ]
+
+    def _earlier_rotations(self, kind: str) -> Iterator[Any]:
+        """Yield the contents that commands set between the target and the undone release."""
+        since_ms, until_ms = self.target.created_at_ms, self._undone.created_at_ms
+        rotated = (row for row in self.files[kind] if row.is_rotated)
+        for row in sorted(rotated, key=version_number):
+            if since_ms < row.created_at_ms <= until_ms:
+                spec = deepcopy(row.spec)
+                spec.name = family_of(row)
+                yield spec
 
     @cached_property
     def _project_files(self) -> set[str]:
@@ -92,10 +118,11 @@ class ManualRollback:
     def _with_later_values(self) -> StackSpec:
         spec = deepcopy(self.target_spec)
         self._replace(spec, self._variables)
-        later = {one.name: one for one in self._later_secrets}
-        for secret in spec.secrets:
-            if secret.name in later:
-                secret.CopyFrom(later[secret.name])
+        kept = (self._earlier_rotations("config"), self._kept_secrets)
+        for files, contents in zip((spec.configs, spec.secrets), kept, strict=True):
+            by_name: dict[str, Any] = {one.name: one for one in files}
+            for content in (one for one in contents if one.name in by_name):
+                by_name[content.name].CopyFrom(content)
         return spec
 
     def _replace(self, spec: StackSpec, replacements: Sequence[Replacement]) -> None:
@@ -114,9 +141,6 @@ class ManualRollback:
                 yield from replaced_passwords(old, _version(self.running_spec, running[name].task))
 
     def _with_manual_scales(self, spec: StackSpec) -> StackSpec:
-        """A record has the counts of its time, and whoever chooses it asks for those."""
-        if self.target not in self.releases:
-            return spec
         deployed = {one.name: one for one in self.releases[-1].spec.services}
         running = {one.name: Service(spec=one) for one in self.running_spec.services}
         scaled = deepcopy(spec)

@@ -48,11 +48,20 @@ def rollback_base(revisions: Sequence[StackRevision], verdicts: Verdicts) -> Sta
     """
     base = revisions[max(len(revisions) - 2, 0)]
     for before, revision in reversed(list(pairwise(revisions[:-1]))):
-        if is_good(revision) or has_rolled_back(revision) or revision.has_restored_data:
+        has_returned = has_rolled_back(revision) and not _returned_to_a_flaw(revision, revisions)
+        if is_good(revision) or has_returned or revision.has_restored_data:
             break
         if not _has_only_foreign_failure(revision, before, verdicts):
             base = before
     return base
+
+
+def _returned_to_a_flaw(revision: StackRevision, revisions: Sequence[StackRevision]) -> bool:
+    """Return whether a rollback has restored a release that failed its probation only later."""
+    numbers = set(revision.rollback.restored.values()) - {revision.number}
+    sources = (row for row in revisions if row.number in numbers and row.had_succeeded)
+    failed = (row for row in sources if row.outcome == REVISION_OUTCOME_FAILED)
+    return any(row.updated_at_ms > revision.updated_at_ms for row in failed)
 
 
 def _has_only_foreign_failure(

@@ -4,12 +4,11 @@ from collections.abc import Mapping
 from functools import partial
 
 from swarmpy.core.findings.catalogue.values import STORED_VALUE_EMPTIED
-from swarmpy.core.release.values import unapplied_variables
 from swarmpy.core.stack.stored_inputs import VARIABLES_FORMAT, validate_variables
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.deploy.history.stored import revisions_of
+from swarmpy.manager.deploy.history.stored import revisions_of, unapplied_in
 from swarmpy.manager.deploy.stack_changes import StackChanges
 from swarmpy.manager.queries.stack_variables import (
     keep_former_values,
@@ -43,9 +42,8 @@ class Variables:
         view = await self._ctx.read()
         _require_stack(view, request.stack)
         readable = readable_values(view, request.stack)
-        revisions = revisions_of(view, view.stacks.resolve(request.stack).id)
         stored = stored_values(view, request.stack, self._ctx.git_backend)
-        unapplied = {name for row in revisions[-1:] for name in unapplied_variables(row, stored)}
+        unapplied = unapplied_in(view, view.stacks.resolve(request.stack).id, stored)
         response = ListStackVariablesResponse()
         for name in variable_names(view, request.stack, self._ctx.git_backend):
             response.variables.add(

@@ -164,6 +164,23 @@ def attribute_failure(
     return _fail_release(view, service, released, history, failed.message)
 
 
+def join_unfinished_release(view: View, service: Service) -> JoinRelease | None:
+    """Let a failed version count for the release that a command replaced before its verdict."""
+    history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
+    released = _replaced_release(view, service, history)
+    if released is None or released.verdict.succeeded_at_ms:
+        return None
+    version = released.verdict.spec_version
+    newest = releases_of(view, service.stack_id)[-1]
+    if service.proven_version >= version or not has_changed(newest, service.spec.name, version):
+        return None
+    return JoinRelease(service.id, version, _proven_revision(service, history))
+
+
+def _proven_revision(service: Service, history: Sequence[Revision]) -> Revision:
+    return next((row for row in history if row.number == service.proven_revision), Revision())
+
+
 def _fail_release(
     view: View, service: Service, released: Revision, history: Sequence[Revision], message: str
 ) -> JoinRelease | SetVerdict | None:
@@ -213,7 +230,7 @@ def _target_before(
 ) -> Revision | None:
     """Return the working revision before a version, which is empty for a new service."""
     if service.proven_version < version:
-        return next((row for row in history if row.number == service.proven_revision), Revision())
+        return _proven_revision(service, history)
     has_data = any(map(writes_data, view.tasks.by("service_id", service.id)))
     if has_data:
         return None  # that version's changes to the data are unknown

@@ -16,7 +16,12 @@ from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.deploy.history.stored import add_revision, revisions_after, rows_after
 from swarmpy.manager.version_gate import managers_lacking
-from swarmpy.pb.objects_pb2 import REVISION_KIND_COMMAND, Stack, StackRevision
+from swarmpy.pb.objects_pb2 import (
+    REVISION_KIND_AUTOMATIC,
+    REVISION_KIND_COMMAND,
+    Stack,
+    StackRevision,
+)
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.ids import IdSource
 from swarmpy.store.transaction import Transaction
@@ -62,7 +67,7 @@ def _describe(
             record.stored_values.CopyFrom(newest.stored_values)
     elif source.HasField("stored_values"):
         spec = restore_stack_spec(record, tx.configs.find, tx.secrets.find)
-        values = values_in_use(spec, source, newest.stored_values.values)
+        values = values_in_use(spec, source, newest)
         record.stored_values.SetInParent()
         record.stored_values.values.update(values)
     return record
@@ -97,6 +102,10 @@ def record_command(tx: Transaction, ids: IdSource, leader_id: str) -> None:
     for stack_id in sorted({row.stack_id for row in rows if not row.standalone} - {""}):
         record = next_record(tx, stack_id) if is_changeable(tx.stacks.find(stack_id)) else None
         if record is not None and record.reason and can_record(tx.view, leader_id):
-            record.id, record.deployed_by = ids.new_id(), ACTOR.get()
-            record.kind = REVISION_KIND_COMMAND
+            record.id = ids.new_id()
+            if any(x.stack_id == stack_id for old, x in tx.stack_revisions.written() if not old):
+                # The call's release says what was asked for, and lacks what it has kept.
+                record.kind, record.reason = REVISION_KIND_AUTOMATIC, f"kept: {record.reason}"
+            else:
+                record.kind, record.deployed_by = REVISION_KIND_COMMAND, ACTOR.get()
             add_revision(tx, record)

@@ -18,6 +18,7 @@ from swarmpy.core.release.history import (
     mark_rolled_back,
     new_stack_revision,
     release_at,
+    release_number,
     restore_stack_spec,
     stack_fingerprint,
 )
@@ -145,13 +146,12 @@ def record(
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
         if target is not None:
-            release = target.number if is_release(target) else target.previous_release
-            mark_rolled_back(before, release)
+            revision.source_release = release_number(target)
+            mark_rolled_back(before, revision.source_release)
         if request.rollback_on_failure:
             _record_changes(tx, revision, before, services, planned)
     revision.id = ctx.ids.new_id()
-    revision.reason, revision.source_revision = request.reason, request.revision
-    revision.kind = _kind_of(request)
+    revision.kind, revision.reason = _kind_of(request), request.reason
     revision.requested_at_ms = request.waiting_since_ms
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     for row in before:
@@ -274,7 +274,7 @@ def _set_stored_values(
         older = next((row for row in revisions if row.number == request.revision), newest)
         if not older.HasField("stored_values"):
             return
-        newer = newest.stored_values.values if request.revision else values
+        newer = newest if request.revision else StackRevision(stored_values={"values": values})
         values = values_in_use(spec, older, newer)
     revision.stored_values.SetInParent()
     revision.stored_values.values.update(values)
@@ -282,7 +282,7 @@ def _set_stored_values(
 
 def _update_stored_values(tx: Transaction, last: StackRevision, repetition: StackRevision) -> None:
     """A repeated deployment shows that today's values give the same stack."""
-    if not repetition.stored_values.values:
+    if not repetition.HasField("stored_values"):
         return
     for row in revisions_of(tx.view, last.stack_id):
         if row.number >= last.number and row.stored_values != repetition.stored_values:
@@ -460,7 +460,7 @@ def referenced_file_ids(view: View, stack_id: str) -> frozenset[str]:
     rows = view.stack_revisions.by("stack_id", stack_id)
     declared = (file for row in rows for file in (*row.config_ids, *row.secret_ids))
     # A workload can have another version than the one that its revision declares.
-    restored = [row.spec for row in rows if row.source_revision or row.has_restored_data]
+    restored = [row.spec for row in rows if row.source_release or row.has_restored_data]
     restored += (row.spec for row in rows if not is_release(row))
     tasks = (task for spec in restored for task in stack_tasks(spec))
     pinned = (reference.id for task in tasks for reference in file_references(task))

@@ -1,9 +1,10 @@
 """Reads the revisions of a stack, and adds one."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from swarmpy.core.release.history import expired, is_release, releases_in
+from swarmpy.core.release.values import unapplied_variables
 from swarmpy.pb.objects_pb2 import Stack, StackRevision
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -17,6 +18,13 @@ def revisions_of(view: View, stack_id: str) -> list[StackRevision]:
 def releases_of(view: View, stack_id: str) -> list[StackRevision]:
     """Return those that were deployed. Verdicts, rollbacks and pruning know no others."""
     return releases_in(revisions_of(view, stack_id))
+
+
+def unapplied_in(view: View, stack_id: str, stored: Mapping[str, str]) -> list[str]:
+    """Return the variables of a stack that run with another value than the stored one."""
+    secrets = view.secrets.by("stack_id", stack_id)
+    newest = revisions_of(view, stack_id)[-1:]
+    return [name for row in newest for name in unapplied_variables(row, stored, secrets)]
 
 
 def revisions_after(tx: Transaction, stack_id: str) -> list[StackRevision]:
