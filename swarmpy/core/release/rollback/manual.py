@@ -6,7 +6,7 @@ from before that. If nothing else is left to undo, the user must mean those, so 
 in that order.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cached_property
@@ -118,11 +118,8 @@ class ManualRollback:
     def _with_later_values(self) -> StackSpec:
         spec = deepcopy(self.target_spec)
         self._replace(spec, self._variables)
-        kept = (self._earlier_rotations("config"), self._kept_secrets)
-        for files, contents in zip((spec.configs, spec.secrets), kept, strict=True):
-            by_name: dict[str, Any] = {one.name: one for one in files}
-            for content in (one for one in contents if one.name in by_name):
-                by_name[content.name].CopyFrom(content)
+        _set_contents(spec.configs, self._earlier_rotations("config"))
+        _set_contents(spec.secrets, self._kept_secrets)
         return spec
 
     def _replace(self, spec: StackSpec, replacements: Sequence[Replacement]) -> None:
@@ -159,6 +156,13 @@ class ManualRollback:
             != {one.name: one for one in getattr(self.running_spec, table)}
             for table in _COMPARED
         )
+
+
+def _set_contents(files: Iterable[Any], contents: Iterable[Any]) -> None:
+    by_name = {one.name: one for one in contents}
+    for file in files:
+        if file.name in by_name:
+            file.CopyFrom(by_name[file.name])
 
 
 def _version(spec: StackSpec, task: TaskSpec) -> Version:

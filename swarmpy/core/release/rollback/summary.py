@@ -40,8 +40,8 @@ def summary(target: RollbackTarget, state: StackState, kept: Mapping[str, str]) 
         parts.append(f"{_PREVIOUS} of these cron jobs: {', '.join(cron_jobs)}")
     others = [*(_with_reason(*one) for one in kept.items()), *_unrestored_settings(target)]
     for entry in report.services:
-        row = state.services.get(entry.name)
-        if row and phase(row).is_stopped and not has_returned(row, target.newest):
+        changed = state.services.get(entry.name, Service())
+        if phase(changed).is_stopped and not has_returned(changed, target.newest):
             others.append(_with_reason(entry.name, "it is stopped"))
     if others:
         parts.append(_NOT_RESTORED + ", ".join(others))

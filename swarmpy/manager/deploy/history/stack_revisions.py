@@ -63,6 +63,7 @@ from swarmpy.pb.objects_pb2 import (
     Stack,
     StackInputs,
     StackRevision,
+    StoredValues,
     Volume,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -274,8 +275,8 @@ def _set_stored_values(
         older = next((row for row in revisions if row.number == request.revision), newest)
         if not older.HasField("stored_values"):
             return
-        newer = newest if request.revision else StackRevision(stored_values={"values": values})
-        values = values_in_use(spec, older, newer)
+        today = StackRevision(stored_values=StoredValues(values=values))
+        values = values_in_use(spec, older, newest if request.revision else today)
     revision.stored_values.SetInParent()
     revision.stored_values.values.update(values)
 
