@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.release.composition import Release
+from swarmpy.core.release.composition import Composition
 from swarmpy.manager.auth.namespaces import Namespaces
 from tests.operator_sim import __main__ as command
 from tests.operator_sim import known_failures
@@ -112,7 +112,7 @@ def test_a_restore_that_starts_the_failed_release_is_a_violation(monkeypatch):
     scenario = with_versions(Scenario(steps))
     assert check(simulate(scenario)) == []
     plan = "swarmpy.manager.storage.stack_restore.plan"
-    monkeypatch.setattr(f"{plan}.release_for", lambda _, revisions: Release(revisions[-1], {}))
+    monkeypatch.setattr(f"{plan}.release_for", lambda _, revisions: Composition(revisions[-1], {}))
     assert "restore-other-release" in {violation.kind for violation in check(simulate(scenario))}
 
 

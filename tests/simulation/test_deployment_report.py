@@ -62,7 +62,7 @@ async def test_a_rollback_is_reported_until_a_deployment_succeeds(team):
     await team.run("service update shop_web --image web:3")
     assert versions(report(await team.run("why shop"))[0])["web"] == "a later version"
     await deploy(team, file(service("web", 3)))
-    assert (await team.run("why shop")).endswith("revision 3 (succeeded)")
+    assert (await team.run("why shop")).endswith("revision 5 (succeeded)")
 
 
 @simulated()

@@ -206,8 +206,8 @@ async def test_a_value_that_a_rollback_cannot_keep_is_a_risk(team):
     await deploy(team, SHOP.replace("URL: ", "API_URL: "))
     await team.run(f"{SET} KEY=replaced")
     await team.run(APPLY)
-    assert "OldValueReturns" in await team.run(f"{ROLLBACK} --to 1", 6)
-    await team.run(f"{ROLLBACK} --to 1 --accept OldValueReturns:KEY")
+    assert "ValueLost" in await team.run(f"{ROLLBACK} --to 1", 6)
+    await team.run(f"{ROLLBACK} --to 1 --accept ValueLost:KEY")
     assert containers(team, "web")[0].environment["URL"] == "https://api/leaked"
     assert any("KEY" in note for note in await notes(team))
 
@@ -284,7 +284,7 @@ async def test_applying_variables_changes_nothing_else(team):
 async def test_a_deployment_that_would_undo_a_rotation_is_refused(team):
     await deploy(team)
     await rotate(team, "secret", "token", "second")
-    assert "OldValueReturns" in await deploy(team, exit_code=6)
+    assert "ValueLost" in await deploy(team, exit_code=6)
     assert web(team)[2] == "second"
     await deploy(team, token="second")
     await deploy(team, token="third")
@@ -305,7 +305,7 @@ async def test_a_rotation_during_probation_survives_the_rollback(team):
         await team.sleep(15)
     await team.sleep(60)
     assert web(team) == ("web:1", "none", "second", "first")
-    assert "OldValueReturns" in await deploy(team, exit_code=6)
+    assert "ValueLost" in await deploy(team, exit_code=6)
 
 
 @simulated()
@@ -378,7 +378,7 @@ async def test_a_variable_differs_if_its_secret_was_rotated_or_it_was_removed(te
     assert await is_applied()
     await team.run(APPLY)
     await team.run(f"{SET} TOKEN=first")
-    assert "OldValueReturns" in await team.run(APPLY, 6)
+    assert "ValueLost" in await team.run(APPLY, 6)
     await team.run("stack env rm shop KEY")
     assert any("KEY" in note for note in await notes(team))
 

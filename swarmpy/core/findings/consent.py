@@ -27,8 +27,7 @@ LISTED_MAX: Final = 8
 """How many findings, and how many objects of one code, a refusal names."""
 _STOP_A_ROLLBACK: Final = frozenset({
     "ConcurrentWriters", "DataDirectoryChanged", "InitialPasswordChanged", "MajorVersionChanged",
-    "MountMoved", "OldValueReturns", "OldVersionOnChangedData", "PortExposed", "RouteExposed",
-    "StartsEmpty",
+    "MountMoved", "OldVersionOnChangedData", "PortExposed", "RouteExposed", "StartsEmpty",
 })  # fmt: skip
 _STOP_KUBERNETES: Final = frozenset({"LeftoversGetMember"})
 _ADDED_BY_A_RELEASE: Final = frozenset(
@@ -52,7 +51,8 @@ def _can_block(risk: Finding, request: Any) -> bool:
         return kind_name(risk) in _STOP_KUBERNETES or risk.code == "ValueLost"
     is_stack_rollback = isinstance(request, DeployStackRequest) and request.revision > 0
     if is_stack_rollback or isinstance(request, RollbackServiceRequest):
-        return risk.code in _STOP_A_ROLLBACK and not _only_undoes_an_addition(risk)
+        is_harmful = risk.code in _STOP_A_ROLLBACK and not _only_undoes_an_addition(risk)
+        return is_harmful or kind_name(risk) == "OldValueReturns"
     return True
 
 

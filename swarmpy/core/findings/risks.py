@@ -12,7 +12,6 @@ RISKS: Final = {
     "MigrationIncomplete": "A migration is interrupted or skipped.",
     "MountMoved": "Data is mounted at another path than the program uses.",
     "NoRestorePoint": "The backup before an upgrade has failed.",
-    "OldValueReturns": "A variable, a secret or a config gets a value that had been replaced.",
     "OldVersionOnChangedData": "An earlier version starts on data that may have been converted.",
     "PortExposed": "A port becomes reachable despite an earlier restriction.",
     "RemovedWithData": "A service is removed, and nothing uses its data afterwards.",
@@ -23,6 +22,6 @@ RISKS: Final = {
     "StartsEmpty": "A mount starts empty or on other data. Its earlier data stays where it was.",
     "StoredValuesUnused": "A deployment does not get the values that its stack stores.",
     "TagMoved": "A new image starts on existing data, only because its tag has moved.",
-    "ValueLost": "A variable becomes empty, or the only copy of a value is deleted.",
+    "ValueLost": "A value becomes empty or gives way to an older one, or its only copy is deleted.",
 }
 """Code -> its meaning, for the manual."""

@@ -21,17 +21,16 @@ VALUES_DELETED = _lost(
     "the data of {object} stays, but the swarm's only copy of {values_text} is deleted",
     "save the values that this data needs, or delete the data first",
 )
-OLD_VALUE_RETURNS = risk(
+OLD_VALUE_RETURNS = _lost(
     "OldValueReturns",
     "{object} was changed after the release that this rollback undoes, and gets its old value back",
     "to keep the new value, deploy the earlier version from its checkout",
     meaning="A rollback cannot keep a variable or a secret that was changed later.",
 )
-ROTATION_UNDONE = risk(
+ROTATION_UNDONE = _lost(
     "RotationUndone",
     "a command has changed {kind} {object}, and this deployment brings back its earlier content",
     "put the new content into its source",
-    code="OldValueReturns",
     meaning="A deployment would undo the rotation of a secret, or the edit of a config.",
 )
 VALUES_KEPT = note(
