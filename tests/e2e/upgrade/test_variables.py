@@ -38,6 +38,6 @@ def test_stored_variables_survive_an_upgrade_and_stay_unreadable(swarm, tmp_path
     assert "private" in deploy_commit(902)
 
     listed = swarm.json(1, "stack", "env", "ls", "shop", "--show-values")
-    assert listed == [{"name": "KEY", "readable": False, "value": None}]
+    assert listed == [{"name": "KEY", "readable": False, "applied": True, "value": None}]
     swarm.swarmpy(1, *rotate)
     assert "rotated" in deploy_commit(904)
