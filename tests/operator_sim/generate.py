@@ -208,10 +208,10 @@ def _rename_onto_other_volume(rng: random.Random, last: Step) -> list[Step]:
 def _boot_without_disk(rng: random.Random, last: Step) -> list[Step]:
     """Add a service with data on a disk. Its node then boots before that disk is there."""
     others = [one.repaired for one in last.file.services]
-    ledger = Service("ledger", mounts=(Mount("/mnt/ledger", DISK_PATH),), published=8020)
+    vault = Service("vault", mounts=(Mount("/mnt/vault", DISK_PATH),), published=8020)
     return [
-        Step("deploy", file=replace(last.file, services=(*others, ledger)), wait_s=30),
-        Step("unmount", node="@ledger", number=rng.choice((30, 120)), wait_s=30),
+        Step("deploy", file=replace(last.file, services=(*others, vault)), wait_s=30),
+        Step("unmount", node="@vault", number=rng.choice((30, 120)), wait_s=30),
     ]
 
 
