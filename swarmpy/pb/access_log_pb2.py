@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import ingress_local_pb2 as swarmpy_dot_pb_dot_ingress__local__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarmpy/pb/access_log.proto\x12\nswarmpy.v1\x1a\x1eswarmpy/pb/ingress_local.proto\"j\n\x0e\x41\x63\x63\x65ssLogQuery\x12\r\n\x05limit\x18\x01 \x01(\r\x12\x10\n\x08since_ms\x18\x02 \x01(\x03\x12\x10\n\x08until_ms\x18\x03 \x01(\x03\x12\x0e\n\x06\x66ollow\x18\x04 \x01(\x08\x12\x15\n\rcount_clients\x18\x05 \x01(\x08\"\xbe\x01\n\x13GetAccessLogRequest\x12\r\n\x05route\x18\x01 \x01(\t\x12)\n\x05query\x18\x02 \x01(\x0b\x32\x1a.swarmpy.v1.AccessLogQuery\x12=\n\x07\x63ursors\x18\x03 \x03(\x0b\x32,.swarmpy.v1.GetAccessLogRequest.CursorsEntry\x1a.\n\x0c\x43ursorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x91\x02\n\rAccessLogPage\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12*\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.IngressClient\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x0f\n\x07\x64ropped\x18\x04 \x01(\x04\x12\x1a\n\x12\x63ontinues_until_ms\x18\x05 \x01(\x03\x12\x37\n\x07\x63ursors\x18\x06 \x03(\x0b\x32&.swarmpy.v1.AccessLogPage.CursorsEntry\x1a.\n\x0c\x43ursorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"w\n\x14NodeAccessLogRequest\x12)\n\x05query\x18\x01 \x01(\x0b\x32\x1a.swarmpy.v1.AccessLogQuery\x12\x11\n\troute_ids\x18\x02 \x03(\t\x12\x0e\n\x06\x63ursor\x18\x03 \x01(\x04\x12\x11\n\tmax_bytes\x18\x04 \x01(\r\"\xcf\x01\n\rNodeAccessLog\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12*\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.IngressClient\x12\x1a\n\x12\x63ontinues_until_ms\x18\x03 \x01(\x03\x12\x18\n\x10\x65xpired_until_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x63ursor\x18\x05 \x01(\x04\x12\x0f\n\x07has_gap\x18\x06 \x01(\x08\x12\r\n\x05\x65rror\x18\x07 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarmpy/pb/access_log.proto\x12\nswarmpy.v1\x1a\x1eswarmpy/pb/ingress_local.proto\"\x91\x01\n\x0e\x41\x63\x63\x65ssLogQuery\x12\r\n\x05limit\x18\x01 \x01(\r\x12\x10\n\x08since_ms\x18\x02 \x01(\x03\x12\x10\n\x08until_ms\x18\x03 \x01(\x03\x12\x0e\n\x06\x66ollow\x18\x04 \x01(\x08\x12\x15\n\rcount_clients\x18\x05 \x01(\x08\x12\x10\n\x08statuses\x18\x06 \x03(\t\x12\x13\n\x0bslower_than\x18\x07 \x01(\x01\"\xbe\x01\n\x13GetAccessLogRequest\x12\r\n\x05route\x18\x01 \x01(\t\x12)\n\x05query\x18\x02 \x01(\x0b\x32\x1a.swarmpy.v1.AccessLogQuery\x12=\n\x07\x63ursors\x18\x03 \x03(\x0b\x32,.swarmpy.v1.GetAccessLogRequest.CursorsEntry\x1a.\n\x0c\x43ursorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x91\x02\n\rAccessLogPage\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12*\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.IngressClient\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x0f\n\x07\x64ropped\x18\x04 \x01(\x04\x12\x1a\n\x12\x63ontinues_until_ms\x18\x05 \x01(\x03\x12\x37\n\x07\x63ursors\x18\x06 \x03(\x0b\x32&.swarmpy.v1.AccessLogPage.CursorsEntry\x1a.\n\x0c\x43ursorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"w\n\x14NodeAccessLogRequest\x12)\n\x05query\x18\x01 \x01(\x0b\x32\x1a.swarmpy.v1.AccessLogQuery\x12\x11\n\troute_ids\x18\x02 \x03(\t\x12\x0e\n\x06\x63ursor\x18\x03 \x01(\x04\x12\x11\n\tmax_bytes\x18\x04 \x01(\r\"\xcf\x01\n\rNodeAccessLog\x12,\n\x08requests\x18\x01 \x03(\x0b\x32\x1a.swarmpy.v1.IngressRequest\x12*\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x19.swarmpy.v1.IngressClient\x12\x1a\n\x12\x63ontinues_until_ms\x18\x03 \x01(\x03\x12\x18\n\x10\x65xpired_until_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x63ursor\x18\x05 \x01(\x04\x12\x0f\n\x07has_gap\x18\x06 \x01(\x08\x12\r\n\x05\x65rror\x18\x07 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,18 +36,18 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETACCESSLOGREQUEST_CURSORSENTRY']._serialized_options = b'8\001'
   _globals['_ACCESSLOGPAGE_CURSORSENTRY']._loaded_options = None
   _globals['_ACCESSLOGPAGE_CURSORSENTRY']._serialized_options = b'8\001'
-  _globals['_ACCESSLOGQUERY']._serialized_start=75
-  _globals['_ACCESSLOGQUERY']._serialized_end=181
-  _globals['_GETACCESSLOGREQUEST']._serialized_start=184
-  _globals['_GETACCESSLOGREQUEST']._serialized_end=374
-  _globals['_GETACCESSLOGREQUEST_CURSORSENTRY']._serialized_start=328
-  _globals['_GETACCESSLOGREQUEST_CURSORSENTRY']._serialized_end=374
-  _globals['_ACCESSLOGPAGE']._serialized_start=377
-  _globals['_ACCESSLOGPAGE']._serialized_end=650
-  _globals['_ACCESSLOGPAGE_CURSORSENTRY']._serialized_start=328
-  _globals['_ACCESSLOGPAGE_CURSORSENTRY']._serialized_end=374
-  _globals['_NODEACCESSLOGREQUEST']._serialized_start=652
-  _globals['_NODEACCESSLOGREQUEST']._serialized_end=771
-  _globals['_NODEACCESSLOG']._serialized_start=774
-  _globals['_NODEACCESSLOG']._serialized_end=981
+  _globals['_ACCESSLOGQUERY']._serialized_start=76
+  _globals['_ACCESSLOGQUERY']._serialized_end=221
+  _globals['_GETACCESSLOGREQUEST']._serialized_start=224
+  _globals['_GETACCESSLOGREQUEST']._serialized_end=414
+  _globals['_GETACCESSLOGREQUEST_CURSORSENTRY']._serialized_start=368
+  _globals['_GETACCESSLOGREQUEST_CURSORSENTRY']._serialized_end=414
+  _globals['_ACCESSLOGPAGE']._serialized_start=417
+  _globals['_ACCESSLOGPAGE']._serialized_end=690
+  _globals['_ACCESSLOGPAGE_CURSORSENTRY']._serialized_start=368
+  _globals['_ACCESSLOGPAGE_CURSORSENTRY']._serialized_end=414
+  _globals['_NODEACCESSLOGREQUEST']._serialized_start=692
+  _globals['_NODEACCESSLOGREQUEST']._serialized_end=811
+  _globals['_NODEACCESSLOG']._serialized_start=814
+  _globals['_NODEACCESSLOG']._serialized_end=1021
 # @@protoc_insertion_point(module_scope)

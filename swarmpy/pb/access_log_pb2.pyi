@@ -31,6 +31,8 @@ class AccessLogQuery(_message.Message):
     UNTIL_MS_FIELD_NUMBER: _builtins.int
     FOLLOW_FIELD_NUMBER: _builtins.int
     COUNT_CLIENTS_FIELD_NUMBER: _builtins.int
+    STATUSES_FIELD_NUMBER: _builtins.int
+    SLOWER_THAN_FIELD_NUMBER: _builtins.int
     limit: _builtins.int
     """return about this many of the newest stored entries; 0: none"""
     since_ms: _builtins.int
@@ -41,6 +43,12 @@ class AccessLogQuery(_message.Message):
     """return every request since the cursor"""
     count_clients: _builtins.bool
     """return the busiest clients since the cursor"""
+    slower_than: _builtins.float
+    """only requests that took more than this many seconds; 0: all"""
+    @_builtins.property
+    def statuses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """only requests with one of these, such as "404" or "5xx" """
+
     def __init__(
         self,
         *,
@@ -49,10 +57,12 @@ class AccessLogQuery(_message.Message):
         until_ms: _builtins.int = ...,
         follow: _builtins.bool = ...,
         count_clients: _builtins.bool = ...,
+        statuses: _abc.Iterable[_builtins.str] | None = ...,
+        slower_than: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count_clients", b"count_clients", "follow", b"follow", "limit", b"limit", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count_clients", b"count_clients", "follow", b"follow", "limit", b"limit", "since_ms", b"since_ms", "slower_than", b"slower_than", "statuses", b"statuses", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
