@@ -24,21 +24,21 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/audit.proto\x12\nswarmpy.v1\"\xa0\x02\n\nAuditEntry\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\r\n\x05\x61t_ms\x18\x02 \x01(\x03\x12\x12\n\nmanager_id\x18\x03 \x01(\t\x12\x0b\n\x03\x61pi\x18\x04 \x01(\t\x12\x0c\n\x04user\x18\x05 \x01(\t\x12\x12\n\ncredential\x18\x06 \x01(\t\x12\x19\n\x11impersonated_user\x18\x07 \x01(\t\x12\x1b\n\x13impersonated_groups\x18\x08 \x03(\t\x12\x0e\n\x06source\x18\t \x01(\t\x12\x0c\n\x04verb\x18\n \x01(\t\x12\x0f\n\x07objects\x18\x0b \x03(\t\x12)\n\x07outcome\x18\x0c \x01(\x0e\x32\x18.swarmpy.v1.AuditOutcome\x12\r\n\x05\x65rror\x18\r \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x0e \x01(\x08\"\xb7\x01\n\nAuditQuery\x12\x10\n\x08since_ms\x18\x01 \x01(\x03\x12\x10\n\x08until_ms\x18\x02 \x01(\x03\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0e\n\x06source\x18\x04 \x01(\t\x12\x0c\n\x04verb\x18\x05 \x01(\t\x12\x0e\n\x06object\x18\x06 \x01(\t\x12.\n\x07outcome\x18\x07 \x01(\x0e\x32\x18.swarmpy.v1.AuditOutcomeH\x00\x88\x01\x01\x12\r\n\x05limit\x18\x08 \x01(\rB\n\n\x08_outcome\"\\\n\x0c\x41uditEntries\x12\'\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.AuditEntry\x12\x11\n\ttruncated\x18\x02 \x01(\x08\x12\x10\n\x08warnings\x18\x03 \x03(\t*\x95\x01\n\x0c\x41uditOutcome\x12\x19\n\x15\x41UDIT_OUTCOME_UNKNOWN\x10\x00\x12\x1b\n\x17\x41UDIT_OUTCOME_SUCCEEDED\x10\x01\x12\x18\n\x14\x41UDIT_OUTCOME_FAILED\x10\x02\x12\x18\n\x14\x41UDIT_OUTCOME_DENIED\x10\x03\x12\x19\n\x15\x41UDIT_OUTCOME_STARTED\x10\x04\x32I\n\x05\x41udit\x12@\n\x0cReadAuditLog\x12\x16.swarmpy.v1.AuditQuery\x1a\x18.swarmpy.v1.AuditEntriesb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/audit.proto\x12\nswarmpy.v1\"\xb1\x02\n\nAuditEntry\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\r\x12\r\n\x05\x61t_ms\x18\x02 \x01(\x03\x12\x12\n\nmanager_id\x18\x03 \x01(\t\x12\x0b\n\x03\x61pi\x18\x04 \x01(\t\x12\x0c\n\x04user\x18\x05 \x01(\t\x12\x12\n\ncredential\x18\x06 \x01(\t\x12\x19\n\x11impersonated_user\x18\x07 \x01(\t\x12\x1b\n\x13impersonated_groups\x18\x08 \x03(\t\x12\x0e\n\x06source\x18\t \x01(\t\x12\x0c\n\x04verb\x18\n \x01(\t\x12\x0f\n\x07objects\x18\x0b \x03(\t\x12)\n\x07outcome\x18\x0c \x01(\x0e\x32\x18.swarmpy.v1.AuditOutcome\x12\r\n\x05\x65rror\x18\r \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x0e \x01(\x08\x12\x0f\n\x07\x64\x65tails\x18\x0f \x03(\t\"\xb7\x01\n\nAuditQuery\x12\x10\n\x08since_ms\x18\x01 \x01(\x03\x12\x10\n\x08until_ms\x18\x02 \x01(\x03\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0e\n\x06source\x18\x04 \x01(\t\x12\x0c\n\x04verb\x18\x05 \x01(\t\x12\x0e\n\x06object\x18\x06 \x01(\t\x12.\n\x07outcome\x18\x07 \x01(\x0e\x32\x18.swarmpy.v1.AuditOutcomeH\x00\x88\x01\x01\x12\r\n\x05limit\x18\x08 \x01(\rB\n\n\x08_outcome\"\\\n\x0c\x41uditEntries\x12\'\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x16.swarmpy.v1.AuditEntry\x12\x11\n\ttruncated\x18\x02 \x01(\x08\x12\x10\n\x08warnings\x18\x03 \x03(\t*\x95\x01\n\x0c\x41uditOutcome\x12\x19\n\x15\x41UDIT_OUTCOME_UNKNOWN\x10\x00\x12\x1b\n\x17\x41UDIT_OUTCOME_SUCCEEDED\x10\x01\x12\x18\n\x14\x41UDIT_OUTCOME_FAILED\x10\x02\x12\x18\n\x14\x41UDIT_OUTCOME_DENIED\x10\x03\x12\x19\n\x15\x41UDIT_OUTCOME_STARTED\x10\x04\x32I\n\x05\x41udit\x12@\n\x0cReadAuditLog\x12\x16.swarmpy.v1.AuditQuery\x1a\x18.swarmpy.v1.AuditEntriesb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.audit_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_AUDITOUTCOME']._serialized_start=610
-  _globals['_AUDITOUTCOME']._serialized_end=759
+  _globals['_AUDITOUTCOME']._serialized_start=627
+  _globals['_AUDITOUTCOME']._serialized_end=776
   _globals['_AUDITENTRY']._serialized_start=39
-  _globals['_AUDITENTRY']._serialized_end=327
-  _globals['_AUDITQUERY']._serialized_start=330
-  _globals['_AUDITQUERY']._serialized_end=513
-  _globals['_AUDITENTRIES']._serialized_start=515
-  _globals['_AUDITENTRIES']._serialized_end=607
-  _globals['_AUDIT']._serialized_start=761
-  _globals['_AUDIT']._serialized_end=834
+  _globals['_AUDITENTRY']._serialized_end=344
+  _globals['_AUDITQUERY']._serialized_start=347
+  _globals['_AUDITQUERY']._serialized_end=530
+  _globals['_AUDITENTRIES']._serialized_start=532
+  _globals['_AUDITENTRIES']._serialized_end=624
+  _globals['_AUDIT']._serialized_start=778
+  _globals['_AUDIT']._serialized_end=851
 # @@protoc_insertion_point(module_scope)

@@ -46,7 +46,7 @@ Global___AuditOutcome: _TypeAlias = AuditOutcome  # noqa: Y015
 
 @_typing.final
 class AuditEntry(_message.Message):
-    """One line of an audit file, in protobuf's JSON form. It never holds request content but names."""
+    """One line of an audit file, in protobuf's JSON form. It never holds request content but names and numbers."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -64,6 +64,7 @@ class AuditEntry(_message.Message):
     OUTCOME_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     format: _builtins.int
     at_ms: _builtins.int
     manager_id: _builtins.str
@@ -89,6 +90,10 @@ class AuditEntry(_message.Message):
     def objects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"secret/shop_password" """
 
+    @_builtins.property
+    def details(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """what the verb does not say: "rollback to revision 2", "set API_KEY" """
+
     def __init__(
         self,
         *,
@@ -106,10 +111,11 @@ class AuditEntry(_message.Message):
         outcome: Global___AuditOutcome.ValueType = ...,
         error: _builtins.str = ...,
         dry_run: _builtins.bool = ...,
+        details: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api", b"api", "at_ms", b"at_ms", "credential", b"credential", "dry_run", b"dry_run", "error", b"error", "format", b"format", "impersonated_groups", b"impersonated_groups", "impersonated_user", b"impersonated_user", "manager_id", b"manager_id", "objects", b"objects", "outcome", b"outcome", "source", b"source", "user", b"user", "verb", b"verb"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api", b"api", "at_ms", b"at_ms", "credential", b"credential", "details", b"details", "dry_run", b"dry_run", "error", b"error", "format", b"format", "impersonated_groups", b"impersonated_groups", "impersonated_user", b"impersonated_user", "manager_id", b"manager_id", "objects", b"objects", "outcome", b"outcome", "source", b"source", "user", b"user", "verb", b"verb"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -136,7 +142,7 @@ class AuditQuery(_message.Message):
     source: _builtins.str
     verb: _builtins.str
     object: _builtins.str
-    """part of one of the objects"""
+    """part of the verb, of one of the objects or of one of the details"""
     outcome: Global___AuditOutcome.ValueType
     limit: _builtins.int
     """the newest entries; 0 means 100, at most 10,000"""

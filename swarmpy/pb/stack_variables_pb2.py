@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n swarmpy/pb/stack_variables.proto\x12\nswarmpy.v1\"\xf8\x01\n\x0eStackVariables\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x66ormat\x18\x05 \x01(\r\x12\x0c\n\x04name\x18\x06 \x01(\t\x12\x36\n\x06values\x18\x07 \x03(\x0b\x32&.swarmpy.v1.StackVariables.ValuesEntry\x12\x16\n\rformer_values\x18\xe0\x12 \x03(\t\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"F\n\rStackVariable\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08readable\x18\x02 \x01(\x08\x12\x15\n\x0cis_unapplied\x18\xc4\x13 \x01(\x08\"*\n\x19ListStackVariablesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"J\n\x1aListStackVariablesResponse\x12,\n\tvariables\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.StackVariable\"*\n\x19ReadStackVariablesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"\x8f\x01\n\x1aReadStackVariablesResponse\x12\x42\n\x06values\x18\x01 \x03(\x0b\x32\x32.swarmpy.v1.ReadStackVariablesResponse.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xc1\x01\n\x1bUpdateStackVariablesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x43\n\x06values\x18\x02 \x03(\x0b\x32\x33.swarmpy.v1.UpdateStackVariablesRequest.ValuesEntry\x12\x0e\n\x06remove\x18\x03 \x03(\t\x12\x0f\n\x06\x61\x63\x63\x65pt\x18\xc6\x0f \x03(\t\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"J\n\x1cUpdateStackVariablesResponse\x12\x15\n\rcreated_stack\x18\x01 \x01(\x08\x12\x13\n\x0b\x66ollows_git\x18\x02 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n swarmpy/pb/stack_variables.proto\x12\nswarmpy.v1\"\xf8\x01\n\x0eStackVariables\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x66ormat\x18\x05 \x01(\r\x12\x0c\n\x04name\x18\x06 \x01(\t\x12\x36\n\x06values\x18\x07 \x03(\x0b\x32&.swarmpy.v1.StackVariables.ValuesEntry\x12\x16\n\rformer_values\x18\xe0\x12 \x03(\t\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"F\n\rStackVariable\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08readable\x18\x02 \x01(\x08\x12\x15\n\x0cis_unapplied\x18\xc4\x13 \x01(\x08\"*\n\x19ListStackVariablesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"n\n\x1aListStackVariablesResponse\x12,\n\tvariables\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.StackVariable\x12\x10\n\x07removed\x18\xc4\x13 \x03(\t\x12\x10\n\x07version\x18\xc5\x13 \x01(\x04\"*\n\x19ReadStackVariablesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"\x8f\x01\n\x1aReadStackVariablesResponse\x12\x42\n\x06values\x18\x01 \x03(\x0b\x32\x32.swarmpy.v1.ReadStackVariablesResponse.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xc1\x01\n\x1bUpdateStackVariablesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x43\n\x06values\x18\x02 \x03(\x0b\x32\x33.swarmpy.v1.UpdateStackVariablesRequest.ValuesEntry\x12\x0e\n\x06remove\x18\x03 \x03(\t\x12\x0f\n\x06\x61\x63\x63\x65pt\x18\xc6\x0f \x03(\t\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"J\n\x1cUpdateStackVariablesResponse\x12\x15\n\rcreated_stack\x18\x01 \x01(\x08\x12\x13\n\x0b\x66ollows_git\x18\x02 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,17 +46,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTSTACKVARIABLESREQUEST']._serialized_start=371
   _globals['_LISTSTACKVARIABLESREQUEST']._serialized_end=413
   _globals['_LISTSTACKVARIABLESRESPONSE']._serialized_start=415
-  _globals['_LISTSTACKVARIABLESRESPONSE']._serialized_end=489
-  _globals['_READSTACKVARIABLESREQUEST']._serialized_start=491
-  _globals['_READSTACKVARIABLESREQUEST']._serialized_end=533
-  _globals['_READSTACKVARIABLESRESPONSE']._serialized_start=536
-  _globals['_READSTACKVARIABLESRESPONSE']._serialized_end=679
+  _globals['_LISTSTACKVARIABLESRESPONSE']._serialized_end=525
+  _globals['_READSTACKVARIABLESREQUEST']._serialized_start=527
+  _globals['_READSTACKVARIABLESREQUEST']._serialized_end=569
+  _globals['_READSTACKVARIABLESRESPONSE']._serialized_start=572
+  _globals['_READSTACKVARIABLESRESPONSE']._serialized_end=715
   _globals['_READSTACKVARIABLESRESPONSE_VALUESENTRY']._serialized_start=252
   _globals['_READSTACKVARIABLESRESPONSE_VALUESENTRY']._serialized_end=297
-  _globals['_UPDATESTACKVARIABLESREQUEST']._serialized_start=682
-  _globals['_UPDATESTACKVARIABLESREQUEST']._serialized_end=875
+  _globals['_UPDATESTACKVARIABLESREQUEST']._serialized_start=718
+  _globals['_UPDATESTACKVARIABLESREQUEST']._serialized_end=911
   _globals['_UPDATESTACKVARIABLESREQUEST_VALUESENTRY']._serialized_start=252
   _globals['_UPDATESTACKVARIABLESREQUEST_VALUESENTRY']._serialized_end=297
-  _globals['_UPDATESTACKVARIABLESRESPONSE']._serialized_start=877
-  _globals['_UPDATESTACKVARIABLESRESPONSE']._serialized_end=951
+  _globals['_UPDATESTACKVARIABLESRESPONSE']._serialized_start=913
+  _globals['_UPDATESTACKVARIABLESRESPONSE']._serialized_end=987
 # @@protoc_insertion_point(module_scope)
