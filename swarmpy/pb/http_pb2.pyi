@@ -1083,6 +1083,7 @@ class TaskTraffic(_message.Message):
     TASK_ID_FIELD_NUMBER: _builtins.int
     HAS_REQUESTS_FIELD_NUMBER: _builtins.int
     STREAM_PORTS_FIELD_NUMBER: _builtins.int
+    REQUEST_PORTS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     has_requests: _builtins.bool
     """a client waits for a response, or for the rest of one"""
@@ -1090,16 +1091,21 @@ class TaskTraffic(_message.Message):
     def stream_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """source ports of WebSockets and event streams"""
 
+    @_builtins.property
+    def request_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the source port of each request; empty before 0.8"""
+
     def __init__(
         self,
         *,
         task_id: _builtins.str = ...,
         has_requests: _builtins.bool = ...,
         stream_ports: _abc.Iterable[_builtins.int] | None = ...,
+        request_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_requests", b"has_requests", "stream_ports", b"stream_ports", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_requests", b"has_requests", "request_ports", b"request_ports", "stream_ports", b"stream_ports", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

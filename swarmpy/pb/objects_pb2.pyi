@@ -2313,6 +2313,8 @@ class TaskStatus(_message.Message):
     FAILING_CHECKS_FIELD_NUMBER: _builtins.int
     CHECK_TIME_S_FIELD_NUMBER: _builtins.int
     MAY_BE_MIGRATING_FIELD_NUMBER: _builtins.int
+    SERVES_WHILE_DRAINING_FIELD_NUMBER: _builtins.int
+    CUT_REQUESTS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -2352,6 +2354,10 @@ class TaskStatus(_message.Message):
     """how long its health check lets it start; 0 without one"""
     may_be_migrating: _builtins.bool
     """It has a migration time, and listens on no port yet or its health check reports a 502."""
+    serves_while_draining: _builtins.bool
+    """It is asked to stop and waits for long requests, so it can take traffic that would be held."""
+    cut_requests: _builtins.int
+    """those that were still open when it was stopped at the end of its drain"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -2437,10 +2443,12 @@ class TaskStatus(_message.Message):
         failing_checks: _abc.Iterable[_health_pb2.FailingCheck] | None = ...,
         check_time_s: _builtins.float = ...,
         may_be_migrating: _builtins.bool = ...,
+        serves_while_draining: _builtins.bool = ...,
+        cut_requests: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes", "listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "changed_sources", b"changed_sources", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "may_be_migrating", b"may_be_migrating", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "sandbox_id", b"sandbox_id", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "changed_sources", b"changed_sources", "check_time_s", b"check_time_s", "container_id", b"container_id", "containers", b"containers", "cut_requests", b"cut_requests", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "failing_checks", b"failing_checks", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "host_shutdown", b"host_shutdown", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "may_be_migrating", b"may_be_migrating", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "sandbox_id", b"sandbox_id", "serves_while_draining", b"serves_while_draining", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3802,6 +3810,26 @@ class StackRevision(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class CutRequestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -3833,6 +3861,7 @@ class StackRevision(_message.Message):
     SOURCE_RELEASE_FIELD_NUMBER: _builtins.int
     STOPPED_NAMES_FIELD_NUMBER: _builtins.int
     STORED_VALUES_FIELD_NUMBER: _builtins.int
+    CUT_REQUESTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3914,6 +3943,10 @@ class StackRevision(_message.Message):
     def stored_values(self) -> Global___StoredValues:
         """those that it uses, if known; never sent to clients"""
 
+    @_builtins.property
+    def cut_requests(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """service name -> those of the tasks that it has replaced"""
+
     def __init__(
         self,
         *,
@@ -3948,10 +3981,11 @@ class StackRevision(_message.Message):
         source_release: _builtins.int = ...,
         stopped_names: _abc.Iterable[_builtins.str] | None = ...,
         stored_values: Global___StoredValues | None = ...,
+        cut_requests: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "inputs", b"inputs", "origin", b"origin", "removed", b"removed", "rollback", b"rollback", "spec", b"spec", "stored_values", b"stored_values"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "kind", b"kind", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "previous_release", b"previous_release", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "source_release", b"source_release", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "stopped_names", b"stopped_names", "stored_values", b"stored_values", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "cut_requests", b"cut_requests", "deployed_by", b"deployed_by", "failure", b"failure", "had_succeeded", b"had_succeeded", "has_restored_data", b"has_restored_data", "id", b"id", "image_digests", b"image_digests", "inputs", b"inputs", "kind", b"kind", "number", b"number", "origin", b"origin", "outcome", b"outcome", "outcome_message", b"outcome_message", "previous_release", b"previous_release", "reason", b"reason", "removed", b"removed", "requested_at_ms", b"requested_at_ms", "restores", b"restores", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "source_release", b"source_release", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "stopped_names", b"stopped_names", "stored_values", b"stored_values", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -43,6 +43,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "DeployStackRequest.as_stored": "it deploys every revision as it is stored",
     "ListStackRevisionsRequest.with_records": "its history has none",
     "RestoreStackRequest.base_revision": "its plans return none, so a client sends none",
+    "TaskStatus.serves_while_draining": "it holds the traffic during the whole drain, as before",
+    **{f"{name}.cut_requests": "it is only shown" for name in ("TaskStatus", "StackRevision")},
     "Task.may_be_script": "it is only in assignments",
     "ServiceSpec.may_be_script": "it restarts the service after exit code 0, as it always has",
     "TaskStatus.changed_sources": "the node makes the task wait, and says why in its message",
