@@ -13,7 +13,7 @@
     bare tasks    are not replaced (standalone.py), except to retry a Kubernetes pod's pull
 
 All state is derived from the slot's tasks of the same service version: a delay is the
-replacement's `start_after_ms`, and a count is a number of stored tasks. A new leader therefore
+replacement's `start_after_ms`, and a count comes from stored tasks. A new leader therefore
 continues where the previous one stopped. The reaper keeps the tasks needed (`history_needed`).
 kept_containers.py decides whether the replacement gets a new container.
 An agent without a leader applies the same policy in place (container/restarts/offline_restart.py).
@@ -148,7 +148,12 @@ class _TerminatedTask:
     @property
     def failures(self) -> int:
         """The number of consecutive failures, including this one."""
-        return _consecutive_failures([*self.earlier, self.task])
+        # The reaper deletes the oldest tasks, so continue from the counts that replacements record.
+        recorded = {one.previous.task_id: one.previous.failures for one in self.slot_tasks}
+        failures = 0
+        for task in self.earlier:
+            failures = recorded.get(task.id) or count_failure(failures, ran_ms(task))
+        return count_failure(failures, ran_ms(self.task))
 
     @property
     def due_ms(self) -> int:
@@ -248,13 +253,6 @@ def _attempts_ms(task: Task, before: Iterable[Task]) -> Iterator[int]:
         if uses_attempt(other.status):
             yield since_ms(other)
     yield from task.status.offline_restarts.attempts_ms
-
-
-def _consecutive_failures(terminated: Iterable[Task]) -> int:
-    failures = 0
-    for task in terminated:
-        failures = count_failure(failures, ran_ms(task))
-    return failures
 
 
 def _immediate_restarts(policy: RestartPolicy) -> int:

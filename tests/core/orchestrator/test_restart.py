@@ -209,6 +209,20 @@ def test_attempts_end_after_max_attempts_within_the_window(
         assert "not restarting: the restart limit was reached (attempts: 3)" in message
 
 
+def test_the_count_of_crashes_continues_after_the_oldest_tasks_were_deleted() -> None:
+    owner = web()
+    rows = history(owner, [NOW_MS])
+    for number in range(2, 31):
+        previous = pick(restart(owner, rows, NOW_MS), CreateTask)[0].task.previous
+        rows[-1].desired_state = TASK_STATE_SHUTDOWN
+        newest = ended(owner, number, at_ms=NOW_MS + number)
+        newest.desired_state = TASK_STATE_RUNNING
+        newest.previous.CopyFrom(previous)
+        rows = [*rows[-history_needed(RestartPolicy()) :], newest]
+        event = pick(restart(owner, rows, NOW_MS), RecordEvent)[0].event
+        assert f"({number} times in a row)" in event.message
+
+
 def test_the_event_gives_the_cause_and_the_restart_delay() -> None:
     owner = web()
     rows = history(owner, [NOW_MS - 1000, NOW_MS])
