@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from swarmpy.core.routes.access_log import is_selected
-from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
+from swarmpy.core.routes.access_log import is_selected, passes_filters
+from swarmpy.pb.access_log_pb2 import AccessLogQuery, NodeAccessLog, NodeAccessLogRequest
 from swarmpy.pb.ingress_local_pb2 import IngressRequest
 
 FORMAT: Final = "v1"
@@ -146,7 +146,8 @@ class LogFiles:
         for file in sorted(files, key=lambda one: one.last_ms, reverse=True):
             if file.last_ms < since_ms:
                 break
-            lines += [line for line in _lines(file.path) if since_ms <= line[0] <= until_ms]
+            in_range = [line for line in _lines(file.path) if since_ms <= line[0] <= until_ms]
+            lines += _filtered(in_range, query)
             lines.sort(key=lambda line: line[0])
             page_since_ms = _start_of_page(lines, query.limit, request.max_bytes)
             if page_since_ms > since_ms:
@@ -197,6 +198,20 @@ def _lines(path: Path) -> list[tuple[int, bytes]]:
         return [(int(at_ms), text) for at_ms, text in _LINE.findall(path.read_bytes())]
     except FileNotFoundError:  # someone has freed disk space
         return []
+
+
+def _filtered(lines: list[tuple[int, bytes]], query: AccessLogQuery) -> list[tuple[int, bytes]]:
+    """Return the lines that pass a query's filters, and those for dropped entries, which might."""
+    if not (query.statuses or query.slower_than):
+        return lines
+    found = []
+    for at_ms, text in lines:
+        with suppress(ValueError, TypeError):  # a damaged line
+            fields = json.loads(text)
+            status, took_s = fields.get("status", 0), fields.get("took_s", 0.0)
+            if "dropped" in fields or passes_filters(query, status, took_s):
+                found.append((at_ms, text))
+    return found
 
 
 def _decode(lines: Iterable[tuple[int, bytes]]) -> Iterator[IngressRequest]:

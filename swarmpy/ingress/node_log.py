@@ -2,14 +2,14 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 import structlog
 
 from swarmpy.concurrency.steady_clock import SteadyClock
-from swarmpy.core.routes.access_log import TRACE_S, busiest_clients, is_selected
+from swarmpy.core.routes.access_log import TRACE_S, busiest_clients, is_selected, passes_filters
 from swarmpy.ingress.request_buffer import RequestBuffer
 from swarmpy.interfaces import Clock
 from swarmpy.pb.access_log_pb2 import NodeAccessLog, NodeAccessLogRequest
@@ -130,7 +130,7 @@ class NodeLog:
         ]
         route_ids = set(request.route_ids)
         if request.query.follow:
-            result.requests.extend(self._followed(batches, route_ids, request.max_bytes))
+            result.requests.extend(self._followed(batches, request))
         if request.query.count_clients:
             counts = (one for batch in batches for one in batch.clients)
             own = (one for one in counts if is_selected(one.route_id, route_ids))
@@ -138,12 +138,14 @@ class NodeLog:
         return result
 
     def _followed(
-        self, batches: list[IngressRequests], route_ids: Collection[str], room_bytes: int
+        self, batches: list[IngressRequests], request: NodeAccessLogRequest
     ) -> list[IngressRequest]:
+        route_ids, room_bytes = set(request.route_ids), request.max_bytes
         entries, missed = [], 0
         for batch in batches:
             for entry in (*batch.requests, *batch.followed):
-                if is_selected(entry.route_id, route_ids):
+                is_wanted = passes_filters(request.query, entry.status, entry.took_s)
+                if is_wanted and is_selected(entry.route_id, route_ids):
                     room_bytes -= entry.ByteSize()
                     if room_bytes >= 0:
                         entries.append(entry)

@@ -535,7 +535,7 @@ class IngressRequest(_message.Message):
     """id; empty: the router generated the response"""
     tries: _builtins.int
     cause: _builtins.str
-    """of a refusal or a 5xx status; always set for 502 and 504"""
+    """of a refusal, a 5xx status or an early disconnect; always set for 502 and 504"""
     refusal: _builtins.str
     """its code, if the router refused the request"""
     at_ms: _builtins.int

@@ -24,6 +24,8 @@ REQUESTS_WITH_RISKS = (
     "UpdateSecret", "UpdateService", "UpdateStackVariables", "WriteKubernetesObjects",
 )  # fmt: skip
 SAFE_TO_IGNORE: dict[str, str] = {
+    "AccessLogQuery.slower_than": "the client filters the entries too",
+    "AccessLogQuery.statuses": "the client filters the entries too",
     **{f"{name}Request.accept": "it refuses no risk" for name in REQUESTS_WITH_RISKS},
     "StackSpec.accept": "it refuses no risk, and the client reads the entries itself",
     "DeployStackRequest.kept_images": "the client keeps those digests itself",

@@ -1,9 +1,10 @@
 """Client methods for HTTP routes and ingress statistics."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from swarmpy.client.api.calls import Calls
+from swarmpy.core.routes.access_log import check_filters, passes_filters
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.access_log_pb2 import AccessLogPage, AccessLogQuery, GetAccessLogRequest
 from swarmpy.pb.control_pb2 import (
@@ -46,7 +47,7 @@ class RouteCalls(Calls):
             yield await self.ingress()
             await asyncio.sleep(every_s)
 
-    async def ingress_logs(
+    async def ingress_logs(  # noqa: PLR0913  # one parameter per flag of `ingress logs`
         self,
         route: str = "",
         *,
@@ -54,23 +55,32 @@ class RouteCalls(Calls):
         until_ms: int = 0,
         tail: int = -1,
         follow: bool = False,
+        statuses: Sequence[str] = (),
+        slower_than: float = 0.0,
     ) -> AsyncGenerator[AccessLogPage]:
         """Yield the access log of all nodes, for one route or for all that you may read.
 
-        The first page has the stored entries, oldest first: 5xx responses, refusals and a sample.
-        `tail` limits them to the newest. With `follow`, further pages have every new request.
-        A page's `warnings` and `dropped` say what is missing.
+        The first page has the stored entries, oldest first: 5xx responses, slow requests, refusals
+        and a sample. `tail` limits them to the newest. With `follow`, further pages have every new
+        request. A page's `warnings` and `dropped` say what is missing.
+
+        `statuses` selects requests by codes such as "404" and classes such as "5xx", and
+        `slower_than` by their duration in seconds. `tail` counts the selected ones.
 
         Raises:
+            InvalidInput: a status or the duration is invalid.
             NotFound: the route does not exist.
         """
-        query = AccessLogQuery(since_ms=since_ms, until_ms=until_ms, follow=follow)
-        page = await self._stored_requests(route, query, tail)
+        query = AccessLogQuery(follow=follow, statuses=statuses, slower_than=slower_than)
+        check_filters(query)
+        stored = AccessLogQuery(since_ms=since_ms, until_ms=until_ms)
+        stored.MergeFrom(query)
+        page = await self._stored_requests(route, stored, tail)
         yield page
         while follow:
             await asyncio.sleep(_FOLLOW_INTERVAL_S)
             reported = set(page.warnings)
-            page = await self._access_log(route, AccessLogQuery(follow=True), page.cursors)
+            page = await self._access_log(route, query, page.cursors)
             warnings = [one for one in page.warnings if one not in reported]
             if page.requests or page.dropped or warnings:
                 yield AccessLogPage(requests=page.requests, dropped=page.dropped, warnings=warnings)
@@ -112,7 +122,12 @@ class RouteCalls(Calls):
         self, route: str, query: AccessLogQuery, cursors: Mapping[str, int]
     ) -> AccessLogPage:
         request = GetAccessLogRequest(route=route, query=query, cursors=cursors)
-        return await self.connection.read(lambda c: c.GetAccessLog, request)
+        page: AccessLogPage = await self.connection.read(lambda c: c.GetAccessLog, request)
+        # A node that runs 0.7 ignores the filters.
+        selected = [one for one in page.requests if passes_filters(query, one.status, one.took_s)]
+        page.ClearField("requests")
+        page.requests.extend(selected)
+        return page
 
     async def explain_url(
         self,

@@ -1,7 +1,8 @@
 """Selects the requests for the access log, and traces routes while someone follows them.
 
-The stored log gets 5xx responses, refusals and a sample of the rest, each at a limited rate for
-each route. A trace ends by itself unless it is renewed, so it cannot outlast its reader.
+The stored log gets 5xx responses, slow requests, refusals and a sample of the rest, each at a
+limited rate for each route. A trace ends by itself unless it is renewed, so it cannot outlast its
+reader.
 """
 
 from collections.abc import Callable
@@ -23,6 +24,7 @@ METHOD_MAX_BYTES: Final = 32
 URL_MAX_BYTES: Final = 4096
 ERRORS_PER_S: Final = 20.0
 ERROR_BURST: Final = 100
+"""Slow requests have the same limit, but count separately, so that they hide no 5xx response."""
 SAMPLES_PER_S: Final = 10.0
 REFUSALS_PER_S: Final = 0.1
 REFUSAL_BURST: Final = 10
@@ -35,7 +37,7 @@ class AccessLog:
 
     __slots__ = (
         "_batch", "_clients", "_counted_until", "_error_rate", "_followed_until", "_is_tracing",
-        "_left", "_refusal_rate", "_sample_rate", "_unix_time", "every",
+        "_left", "_refusal_rate", "_sample_rate", "_slow_rate", "_unix_time", "every",
     )  # fmt: skip
 
     def __init__(self, unix_time: Callable[[], float]) -> None:
@@ -45,6 +47,7 @@ class AccessLog:
         self._left: int = 1
         self._batch = IngressRequests()
         self._error_rate = RateLimit(ERRORS_PER_S, ERROR_BURST)
+        self._slow_rate = RateLimit(ERRORS_PER_S, ERROR_BURST)
         self._sample_rate = RateLimit(SAMPLES_PER_S, SAMPLES_PER_S)
         self._refusal_rate = RateLimit(REFUSALS_PER_S, REFUSAL_BURST)
         self._followed_until: dict[str, float] = {}
@@ -69,22 +72,30 @@ class AccessLog:
                 del traces[route_id]
         self._is_tracing = bool(self._followed_until or self._counted_until)
 
-    def should_add(self, status: int) -> bool:
+    def should_add(self, status: int, *, is_slow: bool = False) -> bool:
         """Return whether to call `add` for a request that was not refused. It runs for each one."""
         self._left -= 1
-        return self._left <= 0 or status >= 500 or self._is_tracing
+        return self._left <= 0 or status >= 500 or is_slow or self._is_tracing
 
     def add(
-        self, route_id: str, client: str, status: int, refusal: Refusal | None, now: float
+        self,
+        route_id: str,
+        client: str,
+        status: int,
+        refusal: Refusal | None,
+        now: float,
+        *,
+        is_slow: bool = False,
     ) -> IngressRequest | None:
         """Count a request. If it gets an entry, return that for the caller to complete."""
         if is_selected(route_id, self._counted_until):
             self._count(route_id, client, status)
         batch = self._batch
-        if self._is_due(route_id, status, refusal, now) and len(batch.requests) < STORED_MAX:
+        is_due = self._is_due(route_id, status, refusal, now, is_slow=is_slow)
+        if is_due and len(batch.requests) < STORED_MAX:
             entry = batch.requests.add()
         else:
-            if status >= 500:
+            if status >= 500 or is_slow:
                 batch.dropped[route_id] += 1
             if not is_selected(route_id, self._followed_until):
                 return None
@@ -98,10 +109,14 @@ class AccessLog:
             entry.refusal, entry.cause = refusal.code, refusal.reason
         return entry
 
-    def _is_due(self, route_id: str, status: int, refusal: Refusal | None, now: float) -> bool:
+    def _is_due(
+        self, route_id: str, status: int, refusal: Refusal | None, now: float, *, is_slow: bool
+    ) -> bool:
         """Return whether a request belongs in the stored log."""
         if status >= 500:
             return not self._error_rate.wait_s(route_id, now)
+        if is_slow:
+            return not self._slow_rate.wait_s(route_id, now)
         if refusal is not None:
             return not self._refusal_rate.wait_s(f"{route_id} {refusal.code}", now)
         if self._left > 0:

@@ -214,7 +214,7 @@ class Exchange(ExchangeRecord):
         self.forwarded_at = self.router.loop.now
         pool = self.pool
         if pool is not None and 0 < pool.max_body_bytes < self.bytes_in and not self.status:
-            self.abort()
+            self._cancel()
             return self._refuse(refusals.BODY_SIZE)
         if self._retry_buffer is not None:
             # While the request is queued, flow control bounds how much the client can send.
@@ -303,16 +303,21 @@ class Exchange(ExchangeRecord):
         if asked is not None:
             if self.router.loop.now < asked.deadline:
                 return True
-            self.abort()
+            self._cancel()
             return self._reply(asked.timeout_reply(), asked.cause)
         was_held, self._was_held = self._was_held, self.pool is not None and self.pool.is_holding
         if was_held or self._was_held:
             return True
-        self.abort()
+        self._cancel()
         return self._refuse(refusals.OVERLOAD, RETRY_AFTER)
 
     def abort(self) -> None:
         """Abort the exchange, for example after a client disconnect or a malformed request."""
+        self._cancel()
+        self._record_abandoned()
+
+    def _cancel(self) -> None:
+        """Stop waiting for the upstream, the queue or the authentication service."""
         self._is_aborted = True
         if self._backend is not None:
             self._backend.abandon()
@@ -362,7 +367,7 @@ class Exchange(ExchangeRecord):
         now = self.router.loop.now
         pool.record_response(upstream, now, now - self._sent_at, response.status)
         if response.is_stream:
-            self._is_stream = True
+            self._is_stream = self._is_open_ended = True
             pool.record_stream(upstream)
         self.bytes_out = len(received) - response.size
         lines = response.lines

@@ -1,5 +1,6 @@
 """What is known of one request, and its entries in the counters and the access log."""
 
+from swarmpy.core.routes.access_log import SLOW_S
 from swarmpy.core.routes.refusals import Refusal
 from swarmpy.core.routes.request import Request
 from swarmpy.ingress.http1.upstream import Upstream
@@ -14,6 +15,7 @@ class ExchangeRecord(ResponseHandler):
     """The base class of `Exchange`, which keeps these fields current."""
 
     __slots__ = (
+        "_is_open_ended",
         "_tries",
         "_upstream",
         "begun_at",
@@ -47,6 +49,8 @@ class ExchangeRecord(ResponseHandler):
         """Whether the whole request has been received."""
         self._upstream: Upstream | None = None
         self._tries: int = 0
+        self._is_open_ended: bool = False
+        """Whether the response is a stream, such as a WebSocket, which is long but not slow."""
 
     def _record(self, cause: str, refusal: Refusal | None = None) -> None:
         """Update the counters and the access log. `cause` is logged for a 5xx status."""
@@ -58,19 +62,30 @@ class ExchangeRecord(ResponseHandler):
             router.config.route_counters[route.id].record(
                 self.status, self.bytes_in, self.bytes_out
             )
+        is_slow = took_s >= SLOW_S and not self._is_open_ended
         if refusal is not None:
             router.refusals[refusal.code] += 1
-        elif not router.log.should_add(self.status):
+        elif not router.log.should_add(self.status, is_slow=is_slow):
             return
+        self._log(cause if self.status >= 500 else "", refusal, is_slow=is_slow)
+
+    def _record_abandoned(self) -> None:
+        """Log a slow request whose client has left. Its status is 0 if no response had started."""
+        if self.router.loop.now - self.begun_at >= SLOW_S and not self._is_open_ended:
+            self._log("the connection ended before the response did", None, is_slow=True)
+
+    def _log(self, cause: str, refusal: Refusal | None, *, is_slow: bool) -> None:
+        route, now = self.route, self.router.loop.now
         route_id = route.id if route is not None else ""
         client = self.request.forwarded.client
-        entry = router.log.add(route_id, client, self.status, refusal, router.loop.now)
-        if entry is not None:
-            entry.id = self.id.decode()
-            if refusal is None and self.status >= 500:
-                entry.cause = cause
-            describe_request(entry, self.request)
-            entry.took_s, entry.tries = took_s, self._tries
-            entry.bytes_in, entry.bytes_out = self.bytes_in, self.bytes_out
-            entry.route = route.name if route is not None else ""
-            entry.upstream = self._upstream.id if self._upstream is not None else ""
+        entry = self.router.log.add(route_id, client, self.status, refusal, now, is_slow=is_slow)
+        if entry is None:
+            return
+        entry.id = self.id.decode()
+        if refusal is None:
+            entry.cause = cause
+        describe_request(entry, self.request)
+        entry.took_s, entry.tries = now - self.begun_at, self._tries
+        entry.bytes_in, entry.bytes_out = self.bytes_in, self.bytes_out
+        entry.route = route.name if route is not None else ""
+        entry.upstream = self._upstream.id if self._upstream is not None else ""

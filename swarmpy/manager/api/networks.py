@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.finding import sentence
-from swarmpy.core.routes.access_log import ALL_ROUTES
+from swarmpy.core.routes.access_log import ALL_ROUTES, check_filters
 from swarmpy.core.routes.reports.explain import explain_url
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable, ingress_table
@@ -73,6 +73,7 @@ class Routes:
         return response
 
     async def get_access_log(self, request: GetAccessLogRequest) -> AccessLogPage:
+        check_filters(request.query)
         route_ids = _logged_route_ids(await self._ctx.read(), request.route)
         if not route_ids:
             return AccessLogPage(warnings=["there is no route whose requests you may read"])

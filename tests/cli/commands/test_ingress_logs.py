@@ -55,6 +55,31 @@ def test_the_pages_of_all_nodes_are_merged_in_time_order(run, flags, times):
     assert not result.stderr
 
 
+@pytest.mark.parametrize(
+    ("flags", "times"),
+    [
+        (["--status", "404", "--status", "5xx"], [1, 4]),
+        (["--slower-than", "1500ms"], [4, 5]),
+        (["--slower-than", "1500ms", "--status", "200"], [5]),
+        (["--status", "404", "-n", "1"], [1]),
+    ],
+)
+def test_requests_are_filtered_also_if_a_node_ignores_the_filters(run, swarm, flags, times):
+    rows = [(1, 404, 0.1), (4, 502, 3.0), (5, 200, 2.0), (6, 200, 1.5), (8, 200, 0.1)]
+    store(swarm, "m1", *(IngressRequest(at_ms=at, status=code, took_s=s) for at, code, s in rows))
+    result = run("ingress", "logs", "--format", "json", *flags)
+    assert [row["at_ms"] for row in json.loads(result.stdout)] == times
+
+
+@pytest.mark.parametrize(
+    ("flag", "value"), [("--status", "5x"), ("--status", "40x"), ("--slower-than", "soon")]
+)
+def test_an_invalid_filter_is_refused(run, flag, value):
+    result = run("ingress", "logs", flag, value)
+    assert result.exit_code == 2
+    assert f"{value!r}: expected" in result.stderr
+
+
 def test_dropped_entries_are_reported(run, swarm):
     store(swarm, "m1", IngressRequest(at_ms=1, dropped=9))
     result = run("ingress", "logs")

@@ -31,6 +31,19 @@ def test_the_first_format_is_read(tmp_path):
     assert list(read(LogFiles(tmp_path), "r1").requests) == ENTRIES
 
 
+def test_a_page_is_filled_with_the_entries_that_pass_the_filters(tmp_path):
+    entries = [entry(offset, status=200) for offset in range(10, 100)]
+    entries += [entry(1, status=404), entry(2, status=502), entry(3, status=200), entry(4)]
+    entries[-1].took_s = entries[-2].took_s = 4
+    files = LogFiles(tmp_path)
+    files.append(entries, AT_MS)
+    assert offsets(read(files, limit=5, statuses=["404", "5xx"])) == [1, 2, 4]
+    assert offsets(read(files, limit=5, slower_than=2)) == [3, 4]
+    assert offsets(read(files, limit=5, slower_than=2, statuses=["2XX"])) == [3]
+    files.append([IngressRequest(at_ms=AT_MS + 5, route_id="r1", dropped=7)], AT_MS)
+    assert [one.dropped for one in read(files, slower_than=9).requests] == [7]
+
+
 def test_a_line_that_was_cut_short_costs_only_itself(tmp_path):
     LogFiles(tmp_path).append([entry(1), entry(2)], AT_MS)
     [path] = (tmp_path / "v1").iterdir()

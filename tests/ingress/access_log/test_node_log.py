@@ -46,6 +46,14 @@ async def test_following_continues_the_stored_entries_and_adds_nothing_to_them(l
     assert ids(await read(log, limit=10)) == ["a", "b"]
 
 
+async def test_followed_requests_are_filtered(log, clock):
+    cursor = (await read(log, follow=True)).cursor
+    fast, slow = entries(clock, "fast", "slow")
+    slow.took_s = 0.3
+    log.add(IngressRequests(followed=[fast, slow]))
+    assert ids(await read(log, cursor, follow=True, slower_than=0.2)) == ["slow"]
+
+
 async def test_requests_that_do_not_fit_a_response_are_counted(log, clock):
     cursor = (await read(log, follow=True)).cursor
     batch = IngressRequests(followed=entries(clock, "a", "b"), missed={"r1": 5, "r2": 100})

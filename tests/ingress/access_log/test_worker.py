@@ -1,13 +1,15 @@
 """Which requests a worker logs, follows and counts."""
 
+import threading
+
 import pytest
 
 from swarmpy.core.routes import refusals
-from swarmpy.core.routes.access_log import TRACE_S, busiest_clients, hide_query_values
+from swarmpy.core.routes.access_log import SLOW_S, TRACE_S, busiest_clients, hide_query_values
 from swarmpy.ingress.request_buffer import BUFFER_MAX_BYTES, RequestBuffer
 from swarmpy.ingress.worker.access_log import CLIENTS_MAX, ERROR_BURST, FOLLOWED_MAX, AccessLog
 from swarmpy.pb.ingress_local_pb2 import IngressRequest, IngressRequests, IngressTrace
-from tests.ingress.support.backend import backend
+from tests.ingress.support.backend import backend, echo
 from tests.ingress.support.harness import get, run_worker, table
 
 
@@ -48,6 +50,55 @@ def test_a_flood_of_errors_is_counted_and_hides_no_error_of_another_route(log):
     batch = log.flush()
     assert [one.route_id for one in batch.requests] == ["r1"] * ERROR_BURST + ["r2"]
     assert batch.dropped == {"r1": 1000 - ERROR_BURST}
+
+
+def test_slow_requests_have_their_own_limit_and_hide_no_error(log):
+    for _ in range(1000):
+        assert log.should_add(200, is_slow=True)
+        log.add("r1", "192.0.2.1", 200, None, 0.0, is_slow=True)
+    serve(log, 1, status=502)
+    batch = log.flush()
+    assert [one.status for one in batch.requests] == [200] * ERROR_BURST + [502]
+    assert batch.dropped == {"r1": 1000 - ERROR_BURST}
+
+
+@pytest.mark.slow
+def test_a_slow_request_is_stored_also_if_its_client_leaves_but_a_stream_is_not():
+    never_answered, was_closed = threading.Event(), threading.Event()
+
+    def pause():
+        threading.Event().wait(SLOW_S + 0.1)
+
+    def late(seen, sock):
+        pause()
+        return echo(seen, sock)
+
+    def stream(_seen, sock):
+        sock.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n")
+        pause()
+        return False
+
+    def never(_seen, sock):
+        never_answered.set()
+        sock.recv(1)
+        was_closed.set()
+        return False
+
+    responders = {"/late": late, "/stream": stream, "/never": never}
+    with backend(responders) as task, run_worker(table(task.port)) as worker:
+        worker.send(get("/sampled"))
+        with worker.connect() as impatient:
+            impatient.sendall(get("/never"))
+            assert never_answered.wait(30)
+            for path in ("/fast", "/stream", "/late"):
+                worker.send(get(path))
+        assert was_closed.wait(30)
+    stored = {one.url: one for one in worker.router.log.flush().requests}
+    assert "http://x/stream" not in stored
+    assert (stored["http://x/late"].status, stored["http://x/late"].cause) == (200, "")
+    assert stored["http://x/late"].took_s >= SLOW_S
+    assert stored["http://x/never"].status == 0
+    assert "connection ended" in stored["http://x/never"].cause
 
 
 def test_each_503_for_a_route_without_tasks_is_logged(log):

@@ -6,6 +6,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, FormatOption
+from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import parse_tail
 from swarmpy.cli.output.serialize import plain
@@ -39,7 +40,7 @@ _CLIENT_COLUMNS: Columns[IngressClient] = {
 }
 
 
-def logs(  # one parameter per flag
+def logs(  # noqa: PLR0913  # one parameter per flag
     route: Annotated[
         str,
         typer.Argument(
@@ -71,19 +72,41 @@ def logs(  # one parameter per flag
         str,
         typer.Option(metavar="DURATION|TIME", help="Show entries up to a time, as for --since."),
     ] = "",
+    statuses: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--status",
+            metavar="CODE|CLASS",
+            help="Show only requests with this status (e.g. 404 or 5xx). Repeatable.",
+        ),
+    ] = None,
+    slower_than: Annotated[
+        float | None,
+        typer.Option(
+            parser=duration_s,
+            metavar="DURATION",
+            help="Show only requests that took longer than this (e.g. 2s).",
+        ),
+    ] = None,
     output: FormatOption = Format.TABLE,
 ) -> None:
     """Show the access log of all nodes, oldest first.
 
-    It has the 5xx responses and refused requests, within rate limits, and one in 100 of the other
-    requests. The values in query strings are hidden.
+    It has the 5xx responses, the refused requests and those that took at least 1 s, within rate
+    limits, and one in 100 of the other requests. The values in query strings are hidden.
     """
     since_ms, until_ms = time.parse_range(since, until)
     if follow and until:
         raise typer.BadParameter("--follow cannot be combined with --until")
     with SyncClient.connect() as client:
         pages = client.ingress_logs(
-            route, since_ms=since_ms, until_ms=until_ms, tail=tail, follow=follow
+            route,
+            since_ms=since_ms,
+            until_ms=until_ms,
+            tail=tail,
+            follow=follow,
+            statuses=statuses or (),
+            slower_than=slower_than or 0.0,
         )
         stored = next(pages)
         if follow and output is not Format.TABLE:  # a stream has one document for each entry
