@@ -8,7 +8,8 @@ An unresponsive node causes a warning and does not fail the call. An agent respo
 request, if only with one empty chunk that carries the request id.
 
 In follow mode, a task's logs are requested once it has started, and from the first line if it
-starts during the call. A failed request is retried from where it stopped.
+starts during the call. A failed request is retried from where it stopped, also while the node is
+down, as long as the task waits for that node.
 """
 
 import asyncio
@@ -21,6 +22,7 @@ import structlog
 
 from swarmpy.core.container.logs.cursor import LogCursor, resume_all
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.task import is_terminated
 from swarmpy.errors import NotFound, Unavailable
 from swarmpy.interfaces import Clock
 from swarmpy.manager.brokers.log_search import LogSearches
@@ -38,7 +40,12 @@ from swarmpy.pb.dispatcher_pb2 import (
     PublishLogsResponse,
 )
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_ACCEPTED, TASK_STATE_STARTING
+from swarmpy.pb.types_pb2 import (
+    NODE_STATE_DOWN,
+    TASK_STATE_ACCEPTED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
+)
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.view import View
 
@@ -95,8 +102,8 @@ class Outage:
     retry_at: float
     reason: str
     reported: bool = False
-    is_down: bool = False
-    """The outage was reported and the node is down, so the call no longer waits for it."""
+    is_final: bool = False
+    """The outage was reported, and the call no longer waits for the node."""
 
 
 class LogSubscription:
@@ -123,7 +130,7 @@ class LogSubscription:
 
     def _is_abandoned(self, task: TaskLog) -> bool:
         outage = self.outages.get(task.node_id)
-        return task.request is None and outage is not None and outage.is_down
+        return task.request is None and outage is not None and outage.is_final
 
     async def changed(self) -> None:
         """Wait until there may be something to send, or the subscription may be complete."""
@@ -190,6 +197,17 @@ def has_started(task: Task) -> bool:
     return status.state >= TASK_STATE_STARTING or any(
         container.run_id for container in status.containers
     )
+
+
+def _is_final(view: View, node_id: str, task_ids: Iterable[str]) -> bool:
+    """Return whether a node is gone, or is down and will resume none of these tasks."""
+    node = view.nodes.find(node_id)
+    if node is None:
+        return True
+    if node.status.state != NODE_STATE_DOWN:
+        return False
+    tasks = filter(None, map(view.tasks.find, task_ids))
+    return all(is_terminated(task) or task.desired_state > TASK_STATE_RUNNING for task in tasks)
 
 
 class LogBroker:
@@ -399,7 +417,10 @@ class LogBroker:
 
     def _report_outages(self, subscription: LogSubscription, before: float) -> None:
         """Warn once about each long outage. A short one loses no lines and needs no warning."""
-        unread = {task.node_id for task in subscription.tasks.values() if not task.done}
+        unread: dict[str, list[str]] = {}
+        for task_id, task in subscription.tasks.items():
+            if not task.done:
+                unread.setdefault(task.node_id, []).append(task_id)
         for node_id, outage in list(subscription.outages.items()):
             if node_id not in unread:
                 del subscription.outages[node_id]
@@ -407,8 +428,7 @@ class LogBroker:
                 if not outage.reported:
                     outage.reported = True
                     subscription.warn(outage.reason)
-                node = self._ctx.store.view.nodes.find(node_id)
-                outage.is_down = node is None or node.status.state == NODE_STATE_DOWN
+                outage.is_final = _is_final(self._ctx.store.view, node_id, unread[node_id])
                 subscription.notify()
 
     async def _follow(self, subscription: LogSubscription, target: LogTarget) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from swarmpy.concurrency.ticks import next_tick
+from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import engine_names
 from swarmpy.core.orchestrator.kept_containers import reuse_from_ms
@@ -101,8 +102,9 @@ class SessionRegistry:
         """
         session = self._sessions.get(node_id)
         if session is None:
+            name = node_name(self._ctx.store.view.nodes.find(node_id), node_id)
             raise Unavailable(
-                f"node {node_id} is not connected",
+                f"node {name} is not connected",
                 remedy="see swarmpy node ls; the node reconnects once its daemon is running",
             )
         session.send_request(request)

@@ -10,7 +10,13 @@ from swarmpy.errors import NotFound
 from swarmpy.manager.api.logs import Logs
 from swarmpy.pb.control_pb2 import LogsRequest
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions
-from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_COMPLETE, TASK_STATE_RUNNING
+from swarmpy.pb.types_pb2 import (
+    NODE_STATE_DOWN,
+    TASK_STATE_ACCEPTED,
+    TASK_STATE_COMPLETE,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+)
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.one_manager import Sent, put, worker
 from tests.manager.stopped_clock import settle
@@ -317,9 +323,30 @@ async def test_following_resumes_without_duplicates_when_a_node_reconnects(web):
     assert reader.call.done()
 
 
-async def test_following_a_task_of_a_node_that_is_down_ends_with_one_warning(web):
+async def test_following_a_task_resumes_when_its_node_returns(web):
     reader = Reader(web, "t2", follow=True)
     await advance(web, [], 60)
+    assert web.ctx.store.view.nodes.get("w2").status.state == NODE_STATE_DOWN
+    assert len(reader.warnings()) == 1
+    assert not reader.call.done()
+    agent = await web.connect("w2")
+    await advance(web, [agent], 2)
+    publisher = Publisher(web, agent)
+    publisher.start()
+    publisher.line("t2", "after the boot")
+    await settle()
+    assert reader.lines() == [("t2", "w2", "after the boot")]
+
+
+async def test_following_a_task_ends_once_it_is_replaced_while_its_node_is_down(web):
+    def replace(tx):
+        with tx.tasks.edit("t2") as task:
+            task.desired_state = TASK_STATE_SHUTDOWN
+
+    reader = Reader(web, "t2", follow=True)
+    await advance(web, [], 60)
+    await web.ctx.write(replace)
+    await advance(web, [], 2)
     assert len(reader.warnings()) == 1
     assert reader.call.done()
 
