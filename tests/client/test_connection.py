@@ -85,6 +85,20 @@ async def test_retries_time_out(endpoint: Endpoint) -> None:
     assert 1 < len(endpoint.calls) < 20
 
 
+@pytest.mark.parametrize("is_up", [False, True], ids=["lost", "cut off"])
+async def test_other_managers_are_suggested_before_a_recovery(
+    endpoint: Endpoint, tmp_path: Path, is_up: bool
+) -> None:
+    endpoint.failures["ListNodes"] = [NoLeader.counted(1, 3) for _ in range(100)]
+    target = endpoint.address if is_up else f"unix://{tmp_path}/none.sock"
+    connection = Connection(["m1:2378"], lambda _: grpc.aio.insecure_channel(target), patience_s=0)
+    async with Client(connection) as client:
+        with pytest.raises(NoLeader if is_up else DaemonUnreachable) as caught:
+            await client.nodes()
+    remedy = caught.value.remedy
+    assert remedy.index("SWARMPY_HOST") < remedy.index("--force-new-cluster")
+
+
 async def test_a_missing_socket_fails_immediately(tmp_path: Path) -> None:
     with pytest.raises(DaemonUnreachable, match=r"none\.sock") as caught:
         async with running_timeout(2):

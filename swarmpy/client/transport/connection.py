@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 from swarmpy.client.transport.consent import add_accepted
-from swarmpy.client.transport.dialing import Dial
+from swarmpy.client.transport.dialing import OTHER_MANAGERS_HINT, Dial
 from swarmpy.client.transport.link import Link
 from swarmpy.client.transport.preview import Previewed, effects_request, is_previewing
 from swarmpy.concurrency.task_group import raising_first_error
@@ -370,6 +370,7 @@ class Connection:
                     self._address = self._next_address(error)
                 if isinstance(error, NoLeader):
                     no_leader = error
+                    self._suggest_other_managers(error)
                 none_reachable = not self._reached and tries >= len(self._addresses)
                 if not is_retryable(error) or none_reachable or loop.time() + delay_s > give_up_at:
                     if no_leader is not None and isinstance(error, DaemonUnreachable):
@@ -377,6 +378,11 @@ class Connection:
                     raise
             await asyncio.sleep(delay_s)
         raise AssertionError("delays() is infinite")
+
+    def _suggest_other_managers(self, error: NoLeader) -> None:
+        """The only known manager may be cut off from a majority that works."""
+        if len(self._addresses) == 1 and not self.is_local:
+            error.remedy = f"{OTHER_MANAGERS_HINT}; {error.remedy}"
 
     def _next_address(self, error: SwarmPyError) -> str:
         """Return the address to try after an error: the leader that it names, or the next one."""

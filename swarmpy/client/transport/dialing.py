@@ -15,6 +15,11 @@ type Dial = Callable[[str], grpc.aio.Channel]
 
 CONNECT_S = 5.0
 """Timeout for connecting to one manager."""
+OTHER_MANAGERS_HINT = (
+    "if the swarm has other managers, list them all in SWARMPY_HOST or in the context, separated "
+    "by commas"
+)
+"""It precedes any advice on recovery, because the swarm may work without this manager."""
 OPTIONS = (
     ("grpc.max_receive_message_length", RESPONSE_MAX_BYTES),
     ("grpc.max_metadata_size", METADATA_MAX_BYTES),
@@ -74,5 +79,5 @@ async def reachable(channel: grpc.aio.Channel, address: str) -> None:
         pass
     remedy = "check that the daemon is running: swarmpy doctor"
     if not address.startswith("unix:"):
-        remedy += f"; {lost_managers_hint(on_manager=None)}"
+        remedy = f"{OTHER_MANAGERS_HINT}; {remedy}; {lost_managers_hint(on_manager=None)}"
     raise DaemonUnreachable(f"cannot connect to {address.removeprefix('unix:')}", remedy=remedy)

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from swarmpy.client.transport.connection import CALL_S, Connection
-from swarmpy.client.transport.dialing import OPTIONS
+from swarmpy.client.transport.dialing import OPTIONS, OTHER_MANAGERS_HINT
 from swarmpy.client.transport.link import Link
 from swarmpy.client.transport.targets import SshAddress
 from swarmpy.concurrency.task_group import TaskGroup
@@ -371,8 +371,10 @@ class SshConnection(Connection):
             if await self._open_other_machine():
                 return
             message, remedy = "\n".join(one.message for one in failures), failures[0].remedy
-            if self._context and remedy.startswith(_CHECK_HOST):
-                remedy += f"; {lost_managers_hint(on_manager=None)}"
+            if remedy.startswith(_CHECK_HOST):
+                remedy += f"; {OTHER_MANAGERS_HINT}"
+                if self._context:
+                    remedy += f"; {lost_managers_hint(on_manager=None)}"
             fields = {"responding_host": self._responding}
             raise DaemonUnreachable(message, remedy=remedy, fields=fields) from error
 

@@ -105,7 +105,9 @@ async def test_a_problem_on_the_members_host_does_not_use_up_the_invitation(swar
         result = await run("user", "accept", invitation, *flags, exit_code=exit_code)
         assert message in result.stderr
     result = await run("user", "accept", invitation, "--identity", str(credential))
-    assert f"SWARMPY_HOST={swarm.address}" in result.stdout
+    hosts = result.stdout.partition("SWARMPY_HOST=")[2].split()[0].split(",")
+    assert hosts[0] == swarm.address
+    assert sorted(hosts[1:]) == sorted(swarm.managers.addresses.values())
     assert stat.S_IMODE(credential.stat().st_mode) == 0o600
     assert (await (await swarm.connect(credential)).check_access()).user.endswith(":a:ci")
     assert list(contexts.load().contexts) == ["mine"]
