@@ -28,6 +28,7 @@ from swarmpy.cli.flags.stack import (
     VerboseOption,
     has_project,
     load_compose_files,
+    project_name,
     show_file_warnings,
     stack_or_project,
     unread_file_findings,
@@ -57,6 +58,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.release.history import as_shown, describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.core.stack.origin import describe_commit, describe_origin, running_revision
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackResponse, StackSummary
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_UNKNOWN,
@@ -136,6 +138,35 @@ def _split(client: SyncClient, words: list[str] | None) -> tuple[str, list[str]]
     return stack_or_project(names.pop(0) if is_stack else None), names
 
 
+def _refuse_ambiguous_name(client: SyncClient, verb: str, words: list[str] | None) -> None:
+    """Raise InvalidInput if the only word is both a stack and a service of this project."""
+    if not words or len(words) > 1 or not has_project():
+        return
+    [name] = words
+    try:
+        project = project_name()
+    except InvalidInput:  # an invalid file must not keep a stack from being stopped
+        project = name
+    if not {name, project} <= {row.stack.name for row in client.stacks()}:
+        return
+    services = client.services(stack=project).services
+    workloads = {row.spec.name for row in services if not row.cron_job_id}
+    workloads.update(row.cron_job.spec.name for row in client.cron_jobs(stack=project))
+    if f"{project}_{name}" not in workloads:
+        return
+    if project != name:
+        whole = f"run swarmpy stack {verb} {name} outside this project's directory"
+    elif len(workloads) > 1:
+        whole = f"swarmpy stack {verb}"
+    else:  # both meanings select the same service
+        return
+    raise InvalidInput(
+        f"{name} is both a stack and a service of this directory's project; nothing has changed",
+        remedy=f"for the service: swarmpy stack {verb} {project} {name}; "
+        f"for the whole stack: {whole}",
+    )
+
+
 @app.command("logs")
 @with_flags
 def logs(words: ServicesArgument = None, *, flags: LogFlags) -> None:
@@ -157,6 +188,7 @@ def restart(
     from swarmpy.client.deploy.stack_services import restart_order, selected_services  # noqa: PLC0415  not for listings
 
     with SyncClient.connect() as client:
+        _refuse_ambiguous_name(client, "restart", words)
         stack, names = _split(client, words)
         guard = Guard(stack, yes=yes, accept=accept)
         rows = client.run(selected_services(client.client, stack, names))
@@ -175,6 +207,7 @@ def restart(
 def stop(words: ServicesArgument = None, *, flags: WaitFlags, yes: YesOption = False) -> None:
     """Stop a stack's services and cron jobs, dependents first. Data, logs and scale are kept."""
     with SyncClient.connect() as client:
+        _refuse_ambiguous_name(client, "stop", words)
         stack, names = _split(client, words)
         stopped = Guard(stack, yes=yes).run(partial(client.stop_services, *names, stack=stack))
         report_and_wait(client, stopped, flags)

@@ -235,18 +235,24 @@ def has_project() -> bool:
     return bool(default_file() or os.environ.get("COMPOSE_PROJECT_NAME"))
 
 
+def project_name() -> str:
+    """Return the name of the current directory's project, or "". Raises InvalidManifest."""
+    from swarmpy.manifest.load import NAME_VARIABLE, stack_name  # noqa: PLC0415
+
+    paths = default_file()
+    return stack_name(paths, os.environ) if paths else os.environ.get(NAME_VARIABLE, "")
+
+
 def stack_or_project(name: str | None) -> str:
     """Return the given name, or else print and return that of the current directory's project."""
     if name:
         return name
-    from swarmpy.manifest.load import NAME_VARIABLE, stack_name  # noqa: PLC0415
-
-    paths = default_file()
-    if not (name := stack_name(paths, os.environ) if paths else os.environ.get(NAME_VARIABLE)):
+    if not (name := project_name()):
         message = "no stack was named, and this directory has no Compose file"
         remedy = "name a stack; swarmpy stack ls lists them"
         refuse_unusable_file(message, remedy)
         raise InvalidInput(message, remedy=remedy)
+    paths = default_file()
     if paths and is_in_parent(paths[0]):
         render.note(f"file: {paths[0]}")
     render.note(f"stack: {name}")

@@ -233,3 +233,32 @@ def test_a_service_that_a_failed_deployment_only_starts_has_no_new_version(ok, t
     output = ok("stack deploy --no-rollback", 4)
     assert report(output)[0].keys() == {"agent", "web"}
     assert "the update of shop_web is paused" in output
+
+
+@pytest.mark.parametrize("verb", ["stop", "restart"])
+def test_a_service_with_the_name_of_its_project_needs_one_of_two_forms(
+    run, swarm, tmp_path, monkeypatch, verb
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "compose.yaml").write_text(
+        "name: shop\nservices: {shop: {image: shop}, db: {image: db}}"
+    )
+    assert run("stack", "deploy").exit_code == 0
+    before = {task.id for task in swarm.rows("tasks")}
+    refused = run("stack", verb, "shop")
+    assert refused.exit_code == 2
+    assert f"for the service: swarmpy stack {verb} shop shop;" in refused.stderr
+    assert refused.stderr.endswith(f"for the whole stack: swarmpy stack {verb}\n")
+    assert {task.id for task in swarm.rows("tasks") if is_live(task)} == before
+
+    assert run("stack", verb, "shop", "shop").exit_code == 0
+    untouched = [task for task in swarm.rows("tasks") if task.id in before and is_live(task)]
+    assert [task.service_name for task in untouched] == ["shop_db"]
+    monkeypatch.chdir("/")
+    assert run("stack", verb, "shop").exit_code == 0
+
+
+def test_a_service_with_the_name_of_another_stack_does_not_stop_that_stack(ok, run, swarm):
+    run("stack", "deploy", "-c", "-", "db", stdin="services: {main: {image: db}}")
+    assert "for the service: swarmpy stack stop shop db;" in ok("stack stop db", exit_code=2)
+    assert {"db", "db_main"} <= live(swarm)
