@@ -401,6 +401,27 @@ def test_the_time_zone_of_swarm_cronjob_causes_a_warning(load: Load) -> None:
     assert "start each schedule with CRON_TZ=Europe/Paris" in warning
 
 
+@pytest.mark.parametrize(
+    ("zone", "cron", "remedy"),
+    [
+        ("Asia/Tokyo", 'x-cron: "0 9 * * *"', "add time_zone: Asia/Tokyo"),
+        (
+            "Asia/Tokyo",
+            'labels: {swarm.cronjob.enable: "true", swarm.cronjob.schedule: "@daily"}',
+            "start it with CRON_TZ=Asia/Tokyo",
+        ),
+        ("Asia/Tokyo", 'x-cron: {schedule: "0 9 * * *", time_zone: UTC}', None),
+        ("Asia/Tokyo", 'x-cron: "CRON_TZ=Asia/Tokyo 0 9 * * *"', None),
+        ("Asia/Tokyo", 'x-cron: "@every 1h"', None),
+        ("Etc/UTC", 'x-cron: "0 9 * * *"', None),
+    ],
+)
+def test_a_cron_job_with_tz_gets_a_note_if_it_runs_in_utc(load: Load, zone, cron, remedy) -> None:
+    loaded = load(f"services: {{report: {{image: x, environment: {{TZ: {zone}}}, {cron}}}}}")
+    notes = [one.message for one in loaded.findings if one.code == "CronRunsInUtc"]
+    assert [note.rpartition("; ")[2] for note in notes] == ([remedy] if remedy else [])
+
+
 def test_a_cron_job_may_run_on_every_node(load: Load) -> None:
     service = "{image: 'i:1', x-cron: '@daily', deploy: {mode: global}}"
     (cron_job,) = load(f"services: {{test: {service}}}").spec.cron_jobs

@@ -22,6 +22,7 @@ from swarmpy.cli.go_flags import COMMAND_METAVAR
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.findings import show_finding
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
@@ -36,6 +37,8 @@ from swarmpy.pb.specs_pb2 import (
     ServiceSpec,
     TaskSpec,
 )
+lazy from swarmpy.core.findings.catalogue.manifest import CRON_RUNS_IN_UTC
+lazy from swarmpy.core.orchestrator.cron import unapplied_zone
 
 app = group_app("Manage cron jobs.\n\nCRONJOB is an ID, a unique ID prefix or a name.")
 
@@ -67,6 +70,9 @@ def create(
     apply_flags(job, flags)
     spec = CronJobSpec(name=name or default_service_name(image), schedule=schedule, job=job)
     apply_cron_flags(spec, flags)
+    if zone := unapplied_zone(spec):
+        detail = f"the schedule is in UTC; add --time-zone {zone}"
+        show_finding(CRON_RUNS_IN_UTC(spec.name, detail=detail))
     with SyncClient.connect() as client:
         cron_job = client.create_cron_job(spec)
         render.echo(f"{cron_job.id} {cron_job.spec.name}")

@@ -52,7 +52,12 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Volume,
 )
-from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE, ServiceSpec
+from swarmpy.pb.specs_pb2 import (
+    CONCURRENCY_POLICY_FORBID,
+    CONCURRENCY_POLICY_REPLACE,
+    CronJobSpec,
+    ServiceSpec,
+)
 
 MACROS = {
     "@yearly": "0 0 1 1 *",
@@ -129,6 +134,15 @@ class Schedule:
                 if time_ms > newest_ms:
                     newest_ms = time_ms
                     yield time_ms
+
+
+def unapplied_zone(spec: CronJobSpec) -> str:
+    """Return the `TZ` of a cron job's main container if its schedule runs in UTC instead, or ""."""
+    is_interval = spec.schedule.strip().lower().startswith(EVERY)
+    if spec.time_zone or is_interval or not spec.job.task.containers:
+        return ""
+    zone = spec.job.task.containers[0].environment.get("TZ", "").removeprefix(":")
+    return "" if zone in {"UTC", "UTC0", "Etc/UTC", "GMT"} else zone
 
 
 def parse(schedule: str, time_zone: str, origin_ms: int = 0) -> Schedule | Interval:

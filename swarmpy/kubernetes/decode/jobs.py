@@ -15,7 +15,7 @@ from swarmpy.kubernetes.decode.workloads import (
     read_template,
 )
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.schedule import check_schedule
+from swarmpy.manifest.schedule import check_schedule, note_unapplied_zone
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,
@@ -99,6 +99,7 @@ def read_cron_job(
     job = ServiceSpec(labels=job_metadata.labels or metadata.labels)
     scope = _read_job_spec(template, job, metadata, context)
     cron_job.job.CopyFrom(job)
+    note_unapplied_zone(section, cron_job, "add timeZone: ")
     template.done()
     section.done()
     builder.stack(metadata).cron_jobs.append(cron_job)

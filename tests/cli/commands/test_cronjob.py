@@ -59,3 +59,9 @@ def test_an_unknown_concurrency_policy_is_rejected(run: Run) -> None:
     result = run("cronjob", "create", "@hourly", "backup:2", "--concurrency", "skip")
     assert result.exit_code == 2
     assert "'skip' is not one of allow, forbid, replace" in result.output
+
+
+def test_a_job_with_tz_and_no_time_zone_is_told_that_it_runs_in_utc(run):
+    words = ("cronjob", "create", "--env", "TZ=Asia/Tokyo")
+    assert "add --time-zone Asia/Tokyo" in run(*words, "@daily", "one").stderr
+    assert "UTC" not in run(*words, "--time-zone", "Asia/Tokyo", "@daily", "two").stderr

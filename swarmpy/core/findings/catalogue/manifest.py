@@ -35,6 +35,9 @@ TRAEFIK_ROUTER_OMITTED = _warning(
     meaning="A Traefik label prevents a route, so its requests are not served.",
 )
 INACTIVE_PROFILE = _note("InactiveProfile", meaning="A service's profile is not active.")
+CRON_RUNS_IN_UTC = _note(
+    "CronRunsInUtc", meaning="A cron job sets `TZ`, but its schedule has no time zone."
+)
 CONTENT_KEPT = _note("ContentKept", meaning="A config or secret keeps its deployed content.")
 SOURCE_NOT_STORED = _note("SourceNotStored", meaning="The stack does not store the file's text.")
 PRIVILEGED = _note("Privileged", meaning="A container has root access to its node.")

@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.core.orchestrator.cron import FIELDS
 from swarmpy.manifest.reader import EXTENSION, Reader
-from swarmpy.manifest.schedule import check_schedule
+from swarmpy.manifest.schedule import check_schedule, note_unapplied_zone
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar
 from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,
@@ -194,4 +194,7 @@ def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSp
     cron.done()
     cron_job.job.CopyFrom(spec)
     cron_job.job.ClearField("name")
+    has_only_labels = cron.path.endswith(".labels")
+    remedy = "start it with CRON_TZ=" if has_only_labels else "add time_zone: "
+    note_unapplied_zone(cron, cron_job, remedy)
     return cron_job
