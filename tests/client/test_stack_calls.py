@@ -9,8 +9,10 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from swarmpy import Client, SyncClient
+from swarmpy.core.container.pushed_images import engine_reference, subject_of
 from swarmpy.dashboard.pages import editor
 from swarmpy.errors import InvalidInput, NotFound, StateConflict
 from tests.client.served import served, with_docker
@@ -198,3 +200,27 @@ async def test_the_sdk_and_the_dashboard_use_stored_variables(client, tmp_path):
     for variables, image in (("", "web:stored"), ("TAG=typed", "web:typed")):
         loaded = await editor._load(client, "shop", file.read_text(), variables)
         assert loaded.spec.services[0].task.containers[0].image == image
+
+
+async def test_an_export_names_a_built_image_as_the_engine_does_and_deploys_unchanged(
+    client, compose, tmp_path, monkeypatch
+):
+    install_docker(tmp_path, monkeypatch, SampleImage(b"layer"))
+    sidecar = "x-swarmpy: {containers: {side: {build: .}}}"
+    file = Path(compose(f"web: {{build: ., {sidecar}}}, db: {{image: db}}"))
+    await client.deploy_stack("shop", file)
+    seen = []
+    text = await client.export_stack("shop", on_finding=seen.append)
+    engine_name = engine_reference(subject_of((await client.pushed_images()).images[0]))
+    services = yaml.safe_load(text)["services"]
+    assert (services["web"]["image"], services["db"]["image"]) == (engine_name, "db")
+    assert services["web"]["x-swarmpy"]["containers"]["side"]["image"] == engine_name
+    assert all(f"docker tag {engine_name} shop-" in one.message for one in seen)
+    assert len(seen) == 2
+
+    file.write_text(text)
+    deployed = await client.deploy_stack("shop", file)
+    assert {change.action for change in deployed.changes} == {"unchanged"}
+    file.write_text(text.replace(engine_name, "other:1", 1))
+    deployed = await client.deploy_stack("shop", file)
+    assert "other:1" in {one.spec.task.containers[0].image for one in deployed.services}

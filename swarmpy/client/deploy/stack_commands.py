@@ -17,6 +17,7 @@ from swarmpy.client.wait import Outcome
 from swarmpy.client.watch.wait import WAIT_S, Asked, WaitCalls
 from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.auth.masks import Masks
+from swarmpy.core.container.pushed_images import engine_names_of
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
@@ -287,6 +288,7 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         """Return a revision, by default the latest, as the text of a Compose file.
 
         Without `show_values`, it refers to the stored variables instead of having their values.
+        A built or pushed image has the name under which Compose finds it on the stack's nodes.
         A warning names each part that is left out, such as a secret's data. Raises NotFound.
         """
         from swarmpy.manifest.export.stack import export_with_warnings
@@ -303,7 +305,9 @@ class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCal
         masks = Masks(values.items(), only_stored=True)
         for config in found.spec.configs:
             masks.hide(config)
-        text = export_with_warnings(found.spec, lambda text: (on_finding or warn)(uncoded(text)))
+        engine_names = engine_names_of(found, await self._listed_images(found.spec.name))
+        report = on_finding or warn
+        text = export_with_warnings(found.spec, lambda text: report(uncoded(text)), engine_names)
         for variable, value in values.items():
             text = text.replace(masks.mask_of(variable, value), f"${{{variable}:?}}")
         return text

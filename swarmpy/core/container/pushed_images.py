@@ -22,7 +22,7 @@ from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.core.validation.errors import NAME
 from swarmpy.errors import CannotBePlaced, InvalidInput, WrongState
 from swarmpy.pb.images_pb2 import ImageOffer, ImageSummary, PushedImage, ResolvedPushedImage
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, StackRevision
 from swarmpy.pb.types_pb2 import Platform
 
 FORMAT = 1
@@ -189,6 +189,15 @@ def find_pushed(
         return next((image for image in current if image_key(image.name) == key), None)
     same = (image for image in images if image.content_id == content_id)
     return max(same, key=lambda image: image_key(image.name) == key, default=None)
+
+
+def engine_names_of(revision: StackRevision, images: Sequence[PushedImage]) -> dict[str, str]:
+    """Return the `engine_reference` of each pushed image that a revision runs, by its name."""
+    stack = revision.spec
+    tasks = [one.task for one in stack.services] + [one.job.task for one in stack.cron_jobs]
+    names = sorted({name for task in tasks for name in images_of(task)})
+    found = {name: find_pushed(images, name, revision.image_digests) for name in names}
+    return {name: engine_reference(subject_of(image)) for name, image in found.items() if image}
 
 
 def used_ids(images: Sequence[PushedImage], workloads: Workloads) -> set[str]:

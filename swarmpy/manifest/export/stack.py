@@ -3,7 +3,7 @@
 Names lose their stack prefix (`shop_web` becomes `web`), and other stacks' objects become external.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 import yaml
@@ -24,15 +24,35 @@ from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, StackSpec,
 from swarmpy.pb.standby_pb2 import StandbyPolicy
 
 
-def export_with_warnings(stack: StackSpec, warn: Callable[[str], None]) -> str:
-    """Return the text of a Compose file, and warn of each part that it lacks."""
-    text, missing = export_stack_file(stack)
+def export_with_warnings(
+    stack: StackSpec, warn: Callable[[str], None], engine_names: Mapping[str, str] = frozendict()
+) -> str:
+    """Return the text of a Compose file, and warn of each part that it lacks.
+
+    `engine_names` maps each pushed image to the name under which Compose finds it on a node.
+    """
+    document, missing = export_stack_document(stack)
+    for service in document["services"].values():
+        _name_as_engines_do(service, engine_names)
+    for name, engine_name in engine_names.items():
+        warn(
+            f"the nodes delete image {name} when the stack is removed; to keep it, run docker tag "
+            f"{engine_name} {name} on the node before that, and write {name} in the file"
+        )
     remedy = "put it in the file that the secret refers to"
     for secret in stack.secrets:
         warn(f"the data of secret {secret.name} is omitted; {remedy}")
     for field in missing:
         warn(f"{field} cannot be expressed in a Compose file")
-    return text
+    return dump_compose(document)
+
+
+def _name_as_engines_do(service: dict[str, Any], engine_names: Mapping[str, str]) -> None:
+    for container in _containers(service):
+        name = container.get("image")
+        if name in engine_names:
+            container["image"] = engine_names[name]
+            container.setdefault("x-swarmpy", {})["pushed_image"] = name
 
 
 def export_stack_file(stack: StackSpec) -> tuple[str, list[str]]:

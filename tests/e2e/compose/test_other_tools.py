@@ -83,3 +83,34 @@ def test_a_restart_includes_the_services_that_ask_for_it(cluster):
     compose.compose("restart", "db")
     cluster.swarmpy(stack.host, "stack", "restart", "--detach", "again", "db")
     until(lambda: len(web_starts() - before) == 2, 120, "both web servers have restarted")
+
+
+BUILT = """
+services:
+  web: {build: ., stop_grace_period: 0s, volumes: ["files:/data"]}
+  client: {image: "swarmpy/hello:1", stop_grace_period: 0s, depends_on: [web]}
+volumes: {files: }
+"""
+
+
+def test_an_exported_stack_with_a_built_image_runs_under_compose_on_its_node(cluster):
+    stack = SwarmDeployment(cluster, "built")
+    host = stack.host
+    (stack.directory / "Dockerfile").write_text("FROM swarmpy/hello:1\nCOPY Dockerfile /built\n")
+    stack.file.write_text(BUILT)
+    stack.up({})
+    until(lambda: stack.containers("web"), 120, "the stack runs")
+    stack.observe("web", "echo kept > /data/file")
+    # As on a node that has received the image from another machine.
+    built_tags = host.docker("images", "--format={{.Repository}}:{{.Tag}}", "built-web").split()
+    host.docker("rmi", *built_tags)
+
+    compose = ComposeDeployment(host, "exported")
+    compose.name = stack.name
+    compose.file.write_text(cluster.swarmpy(host, "stack", "export", stack.name).stdout)
+    cluster.swarmpy(host, "stack", "stop", stack.name)
+    compose.up({})
+    cluster.swarmpy(host, "stack", "rm", stack.name)
+    assert compose.observe("web", "cat /data/file; head -c 4 /built") == "kept FROM"
+    assert compose.containers("client")
+    compose.compose("down", "--timeout=0")

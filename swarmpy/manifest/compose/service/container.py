@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from swarmpy.core.container.pushed_images import is_engine_name
 from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile, read_references, read_sources
@@ -20,7 +21,7 @@ from swarmpy.manifest.compose.service.host import (
 )
 from swarmpy.manifest.compose.service.mounts import read_mounts
 from swarmpy.manifest.compose.shell_words import split_words
-from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import SequenceNode
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
@@ -86,7 +87,7 @@ def read_container(
         name=name,
         image=read_build(name, service, declarations.secrets, context)
         if service.has("build")
-        else service.text("image"),
+        else _image(service),
         command=read_argv(service, "entrypoint"),
         args=read_argv(service, "command"),
         environment=read_environment(service, context),
@@ -130,6 +131,14 @@ def read_container(
     if not service.has("image") and not service.has("build"):
         service.error("image", "is missing", "the name of an image", "add image: NAME:TAG")
     return container
+
+
+def _image(service: Reader) -> str:
+    """An exported file names a pushed image as a node's engine does, and then as the swarm does."""
+    image, extension = service.text("image"), service.section(EXTENSION)
+    if extension is not None and is_engine_name(image):
+        return extension.text("pushed_image", image)
+    return image
 
 
 def _pull_policy(service: Reader) -> PullPolicy.ValueType:

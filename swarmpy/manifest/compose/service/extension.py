@@ -204,6 +204,7 @@ def read_extension(
     section.value("depends_on")  # read by dependencies.py
     section.value("data")  # read with the mounts
     section.value("environment_from")  # read with the container
+    section.value("pushed_image")  # read with the container
     section.value("ingress")  # becomes a route
     section.value("cron")  # read by cron.py
     section.done()

@@ -49,7 +49,8 @@ def read_service(
 
     def container(key: str, section: Reader) -> ContainerSpec:
         if section is not service and (extension := section.section(EXTENSION)):
-            for known in ("data", "environment_from"):  # `read_container` reads these
+            # `read_container` reads these.
+            for known in ("data", "environment_from", "pushed_image"):
                 extension.value(known)
             extension.done()
         return read_container(key, section, declarations, context)
