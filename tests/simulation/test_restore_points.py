@@ -140,6 +140,31 @@ def simulate(tmp_path):
     return simulate
 
 
+@pytest.mark.parametrize("is_paused", [True, False], ids=["in the pause", "in the upload"])
+def test_a_cancelled_backup_resumes_the_containers_and_makes_no_point(simulate, is_paused):
+    async def scenario(site):
+        engine = site.swarm.hosts["w1"].backup_engine
+        upload, is_uploading = engine.backup, asyncio.Event()
+
+        async def slow_upload(*arguments):
+            is_uploading.set()
+            await asyncio.sleep(5)
+            return await upload(*arguments)
+
+        engine.backup = slow_upload
+        site.swarm.slow("m1", "w2", 0.8)
+        call = asyncio.create_task(site.backup())
+        while not (site.paused_nodes() if is_paused else is_uploading.is_set()):
+            await asyncio.sleep(0.01)
+        call.cancel()
+        await site.swarm.run_for(3)
+        assert not site.paused_nodes()
+        await site.swarm.run_for(20)
+        assert site.points() == []
+
+    simulate(scenario, saved())
+
+
 def test_a_node_resumes_only_after_all_have_paused(simulate):
     async def scenario(site):
         running = site.swarm.running_on()

@@ -43,6 +43,7 @@ const SCOPES: Record<string, string> = {
   bound: "Bound to a node",
   node: "One per node",
   pinned: "Pinned to a node",
+  plain: "Plain",
   slot: "One per replica",
 };
 

@@ -10,6 +10,7 @@ from swarmpy.cli.flags.base import Format, ListFlags, with_flags
 from swarmpy.cli.flags.stack import NameArgument, stack_or_project
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.progress import explain_cancelled_backup
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.storage.restore_points.tags import revision_ids, trigger_name
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
@@ -45,7 +46,8 @@ def backup(
 
 def _create(client: SyncClient, name: str, flags: ListFlags) -> None:
     render.note(f"backing up stack {name}")
-    point = client.backup_stack(name)
+    with explain_cancelled_backup("restore point", f"swarmpy stack backup {name} --list"):
+        point = client.backup_stack(name)
     if flags.quiet:
         render.echo(point.id)
     elif flags.output is Format.TABLE:

@@ -49,6 +49,19 @@ def explain_interrupt(what: str, undo: str = "") -> Iterator[None]:
         raise
 
 
+@contextmanager
+def explain_cancelled_backup(result: str, listing: str) -> Iterator[None]:
+    """On Ctrl-C, say that the backup ends with its call. `listing` is the command that checks."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        render.warn(
+            f"cancelled the backup, and paused containers resume; no {result} was made, unless "
+            f"the upload had just ended; to check: {listing}"
+        )
+        raise
+
+
 def undo_command(deployment: DeployStackResponse) -> str:
     """Return the command that reverts a deployment, or "" if there is none."""
     actions = {change.action for change in deployment.changes} - {"unchanged"}
@@ -168,11 +181,18 @@ def _wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
 def _show_result(
     client: SyncClient, target: Asked, progress: Progress, nodes: Sequence[Node]
 ) -> None:
-    render.echo(f"✔ {_summary(progress)}")
+    if silent := [one.name for one in progress.services if _does_not_listen(one)]:
+        render.echo(f"{_summary(progress)}; not listening yet: {', '.join(silent)}")
+    else:
+        render.echo(f"✔ {_summary(progress)}")
     if isinstance(target, DeployStackResponse) and render.is_for_person():
         from swarmpy.cli.output.site_addresses import show_addresses  # noqa: PLC0415  not for listings
 
         show_addresses(client, target.stack, progress, nodes)
+
+
+def _does_not_listen(service: ServiceProgress) -> bool:
+    return any(cause_in(text) == CAUSE_NOT_LISTENING for text in service.warnings)
 
 
 def _report_canaries(progress: Progress, *, is_quiet: bool = False) -> None:

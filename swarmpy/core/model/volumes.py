@@ -81,7 +81,9 @@ class DataKind(NamedTuple):
     is_anonymous: bool = False
 
 
-_PLAIN, _PINNED = DataKind("node", is_plain=True), DataKind("pinned", is_pinned=True)
+_PLAIN = DataKind("plain", is_plain=True)
+_PER_NODE = DataKind("node", is_plain=True)
+_PINNED = DataKind("pinned", is_pinned=True)
 _SLOT = DataKind("slot", is_per_slot=True)
 _TEMPLATE = DataKind("slot", is_per_slot=True, is_template=True)
 _HOST_PATH = DataKind("host path", is_host_path=True)
@@ -93,7 +95,9 @@ def data_kind(volume: Volume) -> DataKind:
         return _ANONYMOUS if volume.HasField("anonymous") else _HOST_PATH
     if volume.spec.scope == VOLUME_SCOPE_SLOT:
         return _SLOT if volume.service_id else _TEMPLATE
-    return _PINNED if volume.spec.scope == VOLUME_SCOPE_PINNED else _PLAIN
+    if volume.spec.scope == VOLUME_SCOPE_PINNED:
+        return _PINNED
+    return _PER_NODE if volume.spec.per_node else _PLAIN
 
 
 def no_volume(_key: str) -> None:

@@ -24,7 +24,7 @@ LONG_PAUSE_FRACTION: Final = 0.5
 """Of the pause limit. Pauses vary by a factor of two with the load."""
 
 
-def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
+def volume_backup_problems(volume: Volume, now_ms: int, *, is_mounted: bool) -> Iterator[Problem]:
     """Yield the problems of a volume's backups. One that has no data yet is not overdue."""
     restore = volume.restore
     if restore.error:
@@ -33,7 +33,8 @@ def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
     if volume.spec.HasField("backup") and volume.node_ids and not volume.HasField("restore"):
         command = f"swarmpy volume backup {volume.spec.name} --repository NAME"
         yield from backup_problems(volume.spec.backup, volume.backup, command, now_ms)
-        yield from _pause_problems(volume.spec.backup, volume.backup)
+        if is_mounted:  # otherwise the next backup pauses nothing
+            yield from _pause_problems(volume.spec.backup, volume.backup)
         yield from _shrinkage_problems(volume)
 
 

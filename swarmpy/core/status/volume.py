@@ -45,7 +45,7 @@ def volume_problems(
         yield from _data_problems(volume, users, nodes)
     if users and nonlocal_data_reason(volume.spec):
         yield from _ignored_options(volume, nodes)
-    yield from volume_backup_problems(volume, now_ms)
+    yield from volume_backup_problems(volume, now_ms, is_mounted=bool(users))
     yield from standby_problems(volume, nodes, now_ms)
 
 

@@ -71,8 +71,9 @@ def _copy(at_ms: int, where: str, problems: Iterable[Problem]) -> Json:
     return {"at_ms": at_ms, "where": where, "problem": problem}
 
 
-def _backup(volume: Volume, now_ms: int) -> Json | None:
-    status, problems = volume.backup, list(volume_backup_problems(volume, now_ms))
+def _backup(volume: Volume, now_ms: int, *, is_mounted: bool) -> Json | None:
+    status = volume.backup
+    problems = list(volume_backup_problems(volume, now_ms, is_mounted=is_mounted))
     if not (volume.spec.HasField("backup") or status.snapshot_at_ms or problems):
         return None
     return _copy(status.snapshot_at_ms, status.repository, problems)
@@ -102,7 +103,7 @@ async def volumes(ctx: ViewContext) -> Json:
             "driver": volume.spec.driver or "local",
             "nodes": sorted(map(state.hostname, volume.node_ids)),
             "removing": volume.removing,
-            "backup": _backup(volume, now_ms),
+            "backup": _backup(volume, now_ms, is_mounted=bool(names or workloads_using(volume))),
             "standby": _standby(volume, state, now_ms),
         }
 

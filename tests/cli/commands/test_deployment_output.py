@@ -118,3 +118,12 @@ def test_a_failed_build_is_printed_once_before_the_error(deploy, tmp_path, flags
     assert code == 1
     assert screen.rows[:2] == ["#5 [2/2] RUN make", "#5 0.1 compiling"]
     assert screen.rows[2].startswith("error: image shop-web: `docker build` failed")
+
+
+@pytest.mark.slow
+def test_a_service_that_does_not_listen_yet_gets_no_check_mark(run):
+    file = "services: {web: {image: web, ports: ['8080:80'], labels: {fake.ports: '3000'}}}"
+    result = run("stack", "deploy", "-c", "-", "shop", stdin=file)
+    assert result.exit_code == 0, result.output
+    assert result.stdout.endswith("\nshop_web: 1 of 1 tasks running; not listening yet: shop_web\n")
+    assert "does not listen on port 80" in result.stderr

@@ -46,3 +46,21 @@ def test_an_interrupted_exec_says_that_the_command_continues(run, monkeypatch, c
     result = run(*command.split(), "echo")
     assert result.exit_code == 130, result.stderr
     assert "the command may continue in task" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "method", "listing"),
+    [
+        ("stack backup shop", "backup_stack", "swarmpy stack backup shop --list"),
+        ("volume backup data", "snapshot_volume", "swarmpy volume snapshots data"),
+    ],
+)
+def test_an_interrupted_backup_says_it_is_cancelled(run, monkeypatch, command, method, listing):
+    def interrupt(*_args, **_options):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(SyncClient, method, interrupt)
+    result = run(*command.split())
+    assert result.exit_code == 130, result.stderr
+    assert "cancelled the backup" in result.stderr
+    assert result.stderr.endswith(f"{listing}\n")

@@ -3,6 +3,7 @@
 import pytest
 
 from swarmpy.core.findings.finding import sentence
+from swarmpy.core.status.volume import volume_problems
 from swarmpy.core.storage.notes import policy_notes
 from swarmpy.manager.health.metrics import RestartCounter, cluster_metrics
 from swarmpy.manager.health.summary import health_of
@@ -56,14 +57,7 @@ CASES = {
         [("BackupOverdue", WARNING)],
     ),
     "never backed up": (backed_up(DAY, snapshot_at_ms=0), [("BackupOverdue", WARNING)]),
-    "a short pause": (backed_up(HOUR, paused_s=4.9), []),
-    "half of the pause limit": (backed_up(HOUR, paused_s=5), [("BackupPauseLong", WARNING)]),
-    "a raised pause limit": (
-        volume(
-            spec={"backup": {"schedule": "@daily", "pause_limit_s": 20}}, backup={"paused_s": 5}
-        ),
-        [],
-    ),
+    "a long pause of a volume that nothing mounts": (backed_up(HOUR, paused_s=5), []),
     "one failure": (backed_up(HOUR, error="refused"), [("BackupFailed", WARNING)]),
     "lasting failures": (backed_up(DAY, error="refused"), [("BackupFailed", CRITICAL)]),
     "a restore in progress": (changed(backed_up(DAY), restore={"id": "r"}), []),
@@ -91,6 +85,16 @@ CASES = {
 @pytest.mark.parametrize(("row", "expected"), CASES.values(), ids=CASES)
 def test_problems(row, expected):
     assert [(item.reason, item.severity) for item in problems(row)] == expected
+
+
+@pytest.mark.parametrize(
+    ("paused_s", "limit_s", "expected"), [(4.9, 0, []), (5, 0, ["BackupPauseLong"]), (5, 20, [])]
+)
+def test_half_of_the_pause_limit_is_a_problem_of_a_mounted_volume(paused_s, limit_s, expected):
+    row = backed_up(HOUR, paused_s=paused_s)
+    row.spec.backup.pause_limit_s = limit_s
+    found = volume_problems(row, ["db"], {node.id: node for node in NODES}, NOW)
+    assert [problem.reason for problem in found] == expected
 
 
 def test_a_missing_volume_names_its_pool_then_its_standby_and_then_its_repository():

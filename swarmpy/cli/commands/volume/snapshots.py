@@ -7,6 +7,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.progress import explain_cancelled_backup
 from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.pb.backups_pb2 import (
@@ -29,7 +30,8 @@ def back_up_to_repository(volume: str, repository: str) -> None:
         if progress.phase in _PHASES:
             render.note(_PHASES[progress.phase])
 
-    with SyncClient.connect() as client:
+    listing = f"swarmpy volume snapshots {volume}"
+    with SyncClient.connect() as client, explain_cancelled_backup("snapshot", listing):
         result = client.snapshot_volume(volume, repository, on_progress=report)
     snapshot = result.snapshot
     totals = f"{format_size(result.data_bytes)}, {format_size(result.added_bytes)} added"
