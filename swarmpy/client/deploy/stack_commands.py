@@ -17,7 +17,6 @@ from swarmpy.client.wait import Outcome
 from swarmpy.client.watch.wait import WAIT_S, Asked, WaitCalls
 from swarmpy.concurrency.task_group import raising_first_error
 from swarmpy.core.auth.masks import Masks
-from swarmpy.core.container.pushed_images import engine_names_of
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.core.findings.finding import identities, merged, uncoded
 from swarmpy.core.findings.policy import at_least, unsilenced
@@ -35,6 +34,7 @@ from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_WARNING, Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS
 from swarmpy.rpc.call_warnings import reported_to, warn
+lazy from swarmpy.core.container.pushed_images import engine_names_of
 
 
 class StackCommandCalls(DependencyCalls, WaitCalls, LoadedStackCalls, CronJobCalls):

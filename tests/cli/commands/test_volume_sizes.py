@@ -53,3 +53,10 @@ def test_the_data_of_a_driver_is_not_measured(run):
     run("volume", "create", "remote", "--driver", "rclone")
     result = run("volume", "ls", "--size")
     assert (result.stdout.split()[-1], "volume driver" in result.stderr) == ("unknown", True)
+
+
+def test_only_a_volume_with_a_copy_on_each_node_is_listed_with_the_scope_node(run):
+    run("volume", "create", "data")
+    run("volume", "create", "cache", "--scope", "node")
+    listed = run("volume", "ls", "--format", "{{.Name}}={{.Scope}}").stdout.split()
+    assert {"data=plain", "cache=node"} <= set(listed)
