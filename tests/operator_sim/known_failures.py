@@ -14,23 +14,14 @@ KNOWN_FAILURES: dict[str, str] = {
     "errors-deployed-again-during-rollback": (
         "previous-version-down|false-history errors repeated-while-down"
     ),
-    "existing-data-after-a-removal": "other-data source-changed stack-removed has-records",
-    "failed-rename-deployed-again": (
-        "previous-version-down renamed writable-data repeated-while-down !automatic-rollback"
-    ),
     "held-request-keeps-its-prefix": "failed-requests 404 concurrent slow-start",
     "pause-in-traffic-delays-rollback": "previous-version-down|false-history errors paused-traffic",
     "repeated-wrong-check-restarts-twice": (
         "start-interrupted wrong-check repeated-dependency !data"
     ),
-    "restart-clears-the-rollback-warning": "silent-failure restarted-after-rollback",
-    "restart-delays-error-responses": "silent-failure errors replaced-during-errors",
     "rollback-restores-an-absent-source": "missing-data directory absent-again",
     "rollback-to-a-release-that-has-not-crashed-yet": (
         "rollback-to-bad-version|previous-version-down not-failed-yet"
-    ),
-    "service-rollback-after-a-command": (
-        "rollback-to-bad-version service updated|second-flaw-on-data"
     ),
     "two-bad-releases-with-data": (
         "previous-version-down|incomplete-rollback|false-history second-flaw-on-data"

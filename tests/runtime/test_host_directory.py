@@ -11,6 +11,7 @@ import pytest
 from swarmpy.core.model import binds
 from swarmpy.core.storage.binds.delivery import COPIED_RECORD
 from swarmpy.core.storage.host_paths import path_row
+from swarmpy.core.storage.written_sources import SourceState
 from swarmpy.errors import WrongState
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb.objects_pb2 import HostPath
@@ -20,6 +21,7 @@ from swarmpy.runtime.process.volume_directories import PlainVolumeDirectories
 from swarmpy.runtime.storage.volume_data import host_directory
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 from swarmpy.runtime.storage.volume_data.staging import StagingCopy, opened
+from swarmpy.runtime.storage.written_sources import SourceRecords, source_state
 from tests.runtime.make_golden import GOLDEN
 from tests.runtime.test_delivery import deliver, read, seed
 from tests.runtime.volume_data.make_golden import GOLDEN as ARCHIVES
@@ -130,6 +132,34 @@ async def restore(data, path, saved):
     for _ in range(2):
         await data.commit(row_of(path), "restore")
     await data.discard(Staging("v1", "restore"))
+
+
+async def test_a_restore_writes_nothing_while_the_disk_is_not_mounted(stack, tmp_path):
+    path = tmp_path / "disk"
+    path.mkdir()
+    state = SourceState(True, True, str(path), "ext4", 1)
+
+    async def inspect(paths):
+        return dict.fromkeys(paths, state)
+
+    async def write(tree):
+        (tree / "row").touch()
+
+    sources, row = SourceRecords(inspect), row_of(path)
+    await sources.check([str(path)])
+    directories = HostDirectories(stack, tmp_path, lambda _: False)
+    data = LocalVolumeData(directories, LaterClock(), sources, "n1")
+    row.node_ids[:] = ["n1"]
+    await data.fill(row, "early", write)
+    state = source_state(str(path))
+    with pytest.raises(WrongState, match="no longer a mount point"):
+        await data.fill(row, "late", write)
+    with pytest.raises(WrongState, match="no longer a mount point"):
+        await data.commit(row, "early")
+    assert list(path.iterdir()) == []
+    await sources.accept(str(path))
+    await data.commit(row, "early")
+    assert (path / "row").exists()
 
 
 @pytest.mark.parametrize("is_lost", [False, True])

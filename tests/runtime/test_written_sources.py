@@ -13,6 +13,7 @@ from swarmpy.runtime.storage.volume_data.mount_point import replace_content
 from swarmpy.runtime.storage.written_sources import SourceRecords, source_state
 
 GOLDEN = Path(__file__).parent / "golden" / "sources.v1.json"
+GOLDEN_WITH_FORMER = GOLDEN.with_name("sources-with-former.v1.json")
 DISK = SourceState(True, True, "/srv/data", "ext4", 1799538000000000000)
 ON_DISK = replace(DISK, is_mount_point=False, mount_point="/srv")
 ON_ROOT = SourceState(False, False, "/", "ext4", 1)
@@ -55,6 +56,7 @@ async def test_version_1_of_the_records_stays_readable(tmp_path):
     }
     assert await records_of(host, file).accept("/srv")
     assert await records_of(host, file).check(["/srv/data"]) == {}
+    file = tmp_path / "new.json"
     await records_of({"/srv/data": DISK}, file).check(["/srv/data"])
     assert file.read_text() == GOLDEN.read_text().strip()
 
@@ -67,6 +69,50 @@ async def test_files_that_a_task_writes_after_its_start_are_recorded(tmp_path):
     await records.refresh()
     host["/srv/db"] = ON_ROOT
     assert list(await records.changes_within("/srv")) == ["/srv/db"]
+
+
+async def test_a_disk_that_returns_does_not_hide_what_was_written_without_it(tmp_path):
+    file, host = tmp_path / "sources.json", {"/srv/data": DISK}
+    records = records_of(host, file)
+    await records.check(["/srv/data"])
+    host["/srv/data"] = replace(ON_ROOT, has_files=True)
+    assert await records.accept("/srv/data")
+    assert file.read_text() == GOLDEN_WITH_FORMER.read_text().strip()
+
+    host["/srv/data"] = DISK
+    rebooted = records_of(host, shutil.copy(GOLDEN_WITH_FORMER, file))
+    assert "again" in (await rebooted.check(["/srv/data"]))["/srv/data"]
+    assert await rebooted.accept("/srv/data")
+    assert await rebooted.check(["/srv/data"]) == {}
+
+
+async def test_the_copy_that_a_migration_has_left_is_not_used_without_the_new_disk(tmp_path):
+    host = {"/srv/db": replace(ON_ROOT, has_files=True)}
+    records = records_of(host, tmp_path / "sources.json")
+    await records.check(["/srv/db"])
+    host["/srv/db"] = ON_DISK
+    assert await records.check(["/srv/db"]) == {}
+    host["/srv/db"] = replace(ON_ROOT, has_files=True)
+    assert list(await records.check(["/srv/db"])) == ["/srv/db"]
+
+
+@pytest.mark.parametrize(
+    ("recorded", "current", "is_refused"),
+    [
+        (DISK, ON_ROOT, True),
+        (ON_DISK, ON_ROOT, True),
+        (DISK, replace(DISK, has_files=False, file_system_type="autofs"), True),
+        (DISK, replace(DISK, has_files=False, born_ns=2), False),
+        (DISK, replace(DISK, is_half_restored=True), False),
+        (replace(ON_ROOT, has_files=True), replace(DISK, has_files=False), False),
+    ],
+)
+async def test_a_restore_needs_a_disk_at_the_mount_point(tmp_path, recorded, current, is_refused):
+    host = {"/srv/data": recorded}
+    records = records_of(host, None)
+    await records.check(["/srv/data"])
+    host["/srv/data"] = current
+    assert bool(await records.missing_disks_within("/srv/data")) == is_refused
 
 
 def test_a_link_stands_for_its_target(tmp_path):

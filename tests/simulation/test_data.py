@@ -8,8 +8,10 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import specs_pb2 as s
 from swarmpy.pb import types_pb2 as t
+from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
+from tests.ingress.counting import CountingIngress
 from tests.simulation.test_plain_volumes import WORKERS, Scene, on, other
 from tests.support.builders import cron_job_spec, service_spec, stateful_spec, task_spec
 from tests.support.fakes.virtual_loop import run
@@ -49,11 +51,12 @@ class DataScene(Scene):
     def runtime(self, node):
         return self.swarm.hosts[node].runtime
 
-    async def apply(self, *services, cron_jobs=(), dry_run=False, wait_s=10):
+    async def apply(self, *services, cron_jobs=(), routes=(), dry_run=False, wait_s=10):
         """Deploy the stack, and return its notes and warnings as one text."""
         sources = {mount.source for one in services for mount in one.task.containers[0].mounts}
         volumes = [volume for volume in VOLUMES if volume.name in sources]
         spec = s.StackSpec(name="s", services=services, volumes=volumes, cron_jobs=cron_jobs)
+        spec.routes.extend(routes)
         self.warnings = []
         with convert_grpc_errors(), call_warnings.handled_by(self.warnings.append):
             call = self.swarm.client().DeployStack(
@@ -83,7 +86,9 @@ class DataScene(Scene):
 
 def simulate(scenario):
     async def main(_rng):
-        async with Swarm(1, managers=1, workers=3) as swarm:
+        swarm = Swarm(1, managers=1, workers=3)
+        swarm.hosts["m1"].ingress = CountingIngress()
+        async with swarm:
             for host in swarm.hosts.values():
                 host.runtime.has_other_paths = False
                 host.runtime.directories[PATH] = {}
@@ -550,9 +555,29 @@ async def test_start_first_stops_first_for_files_in_an_anonymous_volume(scene, b
     assert (scene.files(), scene.problems(), len(scene.anonymous())) == (ROW, {}, 1)
 
 
+@for_each(0, 0.5, 30)
+async def test_a_first_file_that_the_node_has_not_reported_survives_start_first(scene, age_s):
+    await scene.apply(user(ANONYMOUS), wait_s=0)
+    while not scene.tasks():
+        await scene.swarm.run_for(0.01)
+    await scene.swarm.run_for(age_s)
+    files = scene.files()
+    update = user(ANONYMOUS, version=2)
+    update.update.order = t.UPDATE_ORDER_START_FIRST
+    await scene.apply(update, wait_s=0)
+    files.update(ROW)
+    await scene.swarm.run_for(30)
+    assert [task.spec_version for task in scene.tasks()] == [2]
+    assert (scene.files(), len(scene.anonymous())) == (ROW, 1)
+
+
 @pytest.mark.accepts("StartsEmpty")
-@for_each("1 1 2 1", "12", "1 12", "pause 1", "pause 2", "pause 12")
-async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(scene, crashes):
+@for_each("1 1 2 1", "12", "1 12", "canary 1 1", "canary pause 1")
+async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(scene, case):
+    """Versions overlap only in a canary, which ends if it crashes, or with disposable data."""
+    is_canary = "canary" in case
+    policy = 0 if is_canary else s.DATA_POLICY_DISPOSABLE
+
     def task_of(version):
         [task] = (one for one in scene.tasks() if one.spec_version == int(version))
         return task
@@ -561,22 +586,30 @@ async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(s
         task = task_of(version)
         return scene.runtime(task.node_id).files_at(task.id, "/data")
 
-    await scene.apply(user(ANONYMOUS))
-    update = user(ANONYMOUS, version=2)
-    update.update.order, update.update.monitor_s = t.UPDATE_ORDER_START_FIRST, 40
+    async def deploy(service):
+        service.endpoint.ports.add(target=80, mode=t.PUBLISH_MODE_ROUTED)
+        await scene.apply(service, routes=[route])
+
+    route = RouteSpec(name="s_db", backends=[{"service": "s_db", "port": 80}])
+    await deploy(user(ANONYMOUS, policy=policy))
+    update = user(ANONYMOUS, version=2, policy=policy)
+    if is_canary:
+        update.update.canary.percent, update.update.canary.duration_s = 10, 40
+    else:
+        update.update.order, update.update.monitor_s = t.UPDATE_ORDER_START_FIRST, 40
     update.update.failure_action = t.FAILURE_ACTION_CONTINUE
-    await scene.apply(update)
+    await deploy(update)
     for version in "12":
         files(version)[version] = b"row"
-    if crashes.startswith("pause"):
+    if "pause" in case:
         await scene.set_node(task_of("1").node_id, t.AVAILABILITY_PAUSE)
-    for together in crashes.removeprefix("pause").split():
+    for together in filter(str.isdigit, case.split()):
         for task in map(task_of, together):
             scene.runtime(task.node_id).kill(task.id)
         await scene.swarm.run_for(5)
         assert [list(files(version)) for version in "12"] == [["1"], ["2"]]
     await scene.swarm.run_for(50)
-    await scene.apply(user(ANONYMOUS, version=3))
+    await deploy(user(ANONYMOUS, version=3))
     assert list(scene.files()) == ["2"]
 
 
@@ -584,7 +617,7 @@ async def test_overlapping_versions_each_restart_on_their_own_anonymous_volume(s
 @for_each("new 7", "new 20", "both 7", "both 12", "both 20", "both 33")
 async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_use(scene, case):
     crashing, wait_s = case.split()
-    await scene.apply(user(ANONYMOUS))
+    await scene.apply(user(ANONYMOUS, policy=s.DATA_POLICY_DISPOSABLE))
     runtime, files = scene.runtime(scene.nodes("db")[0]), scene.files()
     images = {"new": {"demo:2"}, "both": {"demo:1", "demo:2"}}[crashing]
     crash = {"exit_after_s": 0.5, "exit_code": 1}
@@ -592,10 +625,10 @@ async def test_a_failed_start_first_update_leaves_the_older_anonymous_volume_in_
     if crashing == "both":
         runtime.kill(scene.tasks()[0].id)
         await scene.swarm.run_for(10)
-    update = user(ANONYMOUS, version=2)
+    update = user(ANONYMOUS, version=2, policy=s.DATA_POLICY_DISPOSABLE)
     update.update.order = t.UPDATE_ORDER_START_FIRST
     update.update.failure_action = t.FAILURE_ACTION_PAUSE
-    files.update(ROW)  # the node has not reported this yet, so the update starts first
+    files.update(ROW)
     await scene.apply(update, wait_s=int(wait_s))
     assert len(scene.anonymous()) == 2
     await scene.apply(user(ANONYMOUS, version=3), wait_s=30)

@@ -190,6 +190,8 @@ class Handover:
     def fallback(self) -> Fallback:
         """Whether the data allows it to start again."""
         state = self.service.retirement
+        if state.data_changes.files:
+            return Fallback(state.data_changes)  # the task that made them may have left the history
         for key in sorted({*state.successors, *(task.service_id for task in self.writers)}):
             if state.replaced and key not in self.stack:
                 return Fallback(DataChanges(error="its successor was removed"))

@@ -10,7 +10,7 @@ a bound `Volume` with `anonymous`, and from then on names it in each new task of
 A single replica needs its volume: it waits for its node, and the volume moves on a drain. A volume
 is `optional` for a service with several replicas, and if it has no files while its node is down. A
 task that runs beside its predecessor, as a canary or an overlapping cron run does, starts empty. An
-update therefore stops first if the volume has files.
+update therefore stops first, unless the volume is disposable.
 
 Kubernetes pods and one-off tasks take no part.
 """
@@ -29,9 +29,11 @@ from swarmpy.core.model.service import desired_slots, is_restored, is_stateful, 
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_live, is_working, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
+    VolumeLookup,
     data_kind,
     is_dispensable,
     is_moving,
+    volume_uses,
     workload_of,
 )
 from swarmpy.core.storage.volumes.binding import concurrency
@@ -234,9 +236,16 @@ def is_awaited(row: Volume) -> bool:
     return has_files(row) or has_backup
 
 
-def needs_stop_first(row: Volume) -> bool:
-    """Return whether a row is an anonymous volume whose files a slot's next task must find."""
-    return data_kind(row).is_anonymous and has_files(row) and not row.anonymous.disposable
+def needs_stop_first(task: Task, find: VolumeLookup) -> bool:
+    """Return whether a task has an anonymous volume that its successor must get.
+
+    An empty one counts too, because the task can write its first file until it has stopped.
+    """
+    rows = [use.declared for use in volume_uses(task, find) if data_kind(use.declared).is_anonymous]
+    if not rows:
+        # Its node reports the volumes a moment after the task's status.
+        return task.status.has_anonymous_volumes and not task.anonymous_volumes
+    return not all(row.anonymous.disposable for row in rows)
 
 
 def _new_row(report: AnonymousVolumeReport, identity: str, node_id: str, owner: Task) -> Volume:

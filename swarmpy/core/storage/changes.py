@@ -378,8 +378,22 @@ def _targets(service: Service) -> set[str]:
     return {mount_path(mount.target) for one in containers for mount in one.mounts}
 
 
+def _starts_empty(mount: _Mounted) -> bool:
+    row = mount.row
+    if row is None or not row.node_ids:
+        return True
+    return bool(mount.data.path) and not row.id  # this change gives the path its first row
+
+
+def _last_use_ms(row: Volume | None, workload: str) -> int:
+    """Return when a removed workload's last task on this data was created, or 0."""
+    if row is None or workload not in row.last_images:
+        return 0
+    return row.last_images[workload].created_at_ms
+
+
 def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[Finding]:
-    """Yield a warning if a stack has data that nothing uses, while a new mount starts empty."""
+    """Yield a risk if a stack has data that nothing uses, while a new mount is empty or older."""
     key = row.host_path.path or row.spec.name
     mounts = [(name, *item) for name, found in after.items() for item in found.items()]
     if any(overlaps(key, one.data.key) for _, _, one in mounts):
@@ -393,7 +407,7 @@ def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[F
         (target, name)
         for name, target, one in mounts
         if one.data.is_written and one.data.key not in was
-        if one.row is None or not (one.row.node_ids and (one.row.id or not one.data.path))
+        if _starts_empty(one) or _last_use_ms(one.row, name) < _last_use_ms(row, name)
     ]
     fresh += (
         (path, name)
@@ -423,18 +437,20 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]
     is_same = name in change.before and change.before[name].spec == spec
     if is_same and name not in change.updated and name not in change.overlapping:
         return
-    rows = [
+    inherited = [
         row
         for row in change.kept
-        if row.anonymous.workload == name and _is_needed(row)
+        if row.anonymous.workload == name and not row.anonymous.superseded
         if may_mount(spec.task, row.anonymous.target)
         and not is_disposable(spec.task, row.anonymous.target)
     ]
+    rows = list(filter(_is_needed, inherited))
     known = {path_of(row.anonymous.target) for row in rows if has_files(row)}
-    if rules_of(spec).is_kubernetes or not (rows or _declared(service)):
+    if rules_of(spec).is_kubernetes or not (inherited or _declared(service)):
         return
-    if known and name in change.updated and starts_first(spec.update, count or 1):
-        yield storage.STOPS_FIRST_FOR_DATA(name, path=min(known))
+    if inherited and name in change.updated and starts_first(spec.update, count or 1):
+        path = min(path_of(row.anonymous.target) for row in inherited)
+        yield storage.STOPS_FIRST_FOR_DATA(name, path=path)
     if rows and name in change.updated and spec.update.HasField("canary"):
         yield storage.UPDATE_STARTS_EMPTY(
             name,

@@ -109,20 +109,19 @@ def check_fit(update: Update, due: Sequence[Replacement], capacity: Capacity) ->
 def _with_anonymous_volumes(
     update: Update, due: Sequence[Replacement], find: VolumeLookup
 ) -> list[Replacement]:
-    """Let the slots with files in an anonymous volume stop first: only one task can mount it."""
-    others, with_files = [], []
+    """Let the slots with an anonymous volume stop first: only one task can mount it."""
+    others, with_volumes = [], []
     for one in due:
-        uses = (use for task in one.slot.holders for use in volume_uses(task, find))
-        if one.starts_first and any(needs_stop_first(use.declared) for use in uses):
-            with_files.append(Replacement(one.slot, starts_first=False))
+        if one.starts_first and any(needs_stop_first(task, find) for task in one.slot.holders):
+            with_volumes.append(Replacement(one.slot, starts_first=False))
         else:
             others.append(one)
-    if not with_files:
+    if not with_volumes:
         return others
     stopping = sum(not one.starts_first for one in others)
     # A budget that allows no stop would block the update forever.
     is_idle = not (others or update.is_waiting)
-    return [*others, *with_files[: max(spare_stops(update, stopping), is_idle)]]
+    return [*others, *with_volumes[: max(spare_stops(update, stopping), is_idle)]]
 
 
 def _fails_update(update: Update, slot: Slot) -> bool:

@@ -59,8 +59,14 @@ class Deferral:
 
     def _should_stay(self, service: Service) -> bool:
         """A job serves nothing. Of two services that exclude each other, only one can stay."""
+        if service.retirement.replaced:
+            # It cannot start, but it stays the previous version of a successor that may fail again.
+            has_successors = set(service.retirement.successors).isdisjoint(
+                self._planned.remove_services
+            )
+            return has_successors and service.retirement.HasField("data_changes")
         if service.HasField("retirement"):
-            return not service.retirement.replaced
+            return True
         tasks = self._view.tasks.by("service_id", service.id)
         has_run = any(map(may_have_started, tasks))
         return (

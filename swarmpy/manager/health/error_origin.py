@@ -15,9 +15,12 @@ from swarmpy.core.release.rollback.running import (
     services_with_changed_data,
     undo_target,
 )
+from swarmpy.core.release.verdict import is_same_version
+from swarmpy.core.status.crashes import has_crashed
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.restore_point import with_way_back
 from swarmpy.core.update.responses import PROBLEM_SHARE, Window
+from swarmpy.manager.deploy.history.service_revisions import current_revision
 from swarmpy.manager.deploy.history.stack_revisions import state_of
 from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb.deployment_report_pb2 import RUNNING_VERSION_BOTH, RUNNING_VERSION_NEW
@@ -105,6 +108,19 @@ def way_out(view: View, service: Service, revision_number: int) -> str:
     if newest.rollback.restored or versions.isdisjoint(_NEW_VERSIONS):
         return ""
     return f"to undo the deployment: swarmpy stack rollback {newest.spec.name}"
+
+
+def has_only_restarted(view: View, service: Service, after_ms: int) -> bool:
+    """Return whether commands have replaced a service's tasks since a time, with the same code."""
+    started = (x for x in view.tasks.by("service_id", service.id) if x.status.started_at_ms)
+    recent = [task for task in started if not is_terminated(task) or since_ms(task) >= after_ms]
+    versions = {task.spec_version for task in recent}
+    current = current_revision(view, service)
+    if current is None or len(versions) < 2 or any(map(has_crashed, recent)):
+        return False
+    revisions = view.revisions.by("service_id", service.id)
+    same = {row.verdict.spec_version for row in revisions if is_same_version(row, current)}
+    return versions <= same
 
 
 def has_changed_version(tasks: Sequence[Task], after_ms: int) -> bool:

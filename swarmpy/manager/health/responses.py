@@ -37,7 +37,11 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.verdicts import neighbors_of
 from swarmpy.manager.deploy.history.service_revisions import current_revision, store_verdict
-from swarmpy.manager.health.error_origin import has_changed_version, revision_at_fault
+from swarmpy.manager.health.error_origin import (
+    has_changed_version,
+    has_only_restarted,
+    revision_at_fault,
+)
 from swarmpy.manager.health.gateway import is_version_at_fault
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.objects_pb2 import (
@@ -137,7 +141,12 @@ class ResponseMonitor:
             requests=found.requests, errors=found.all_5xx, unavailable=found.unavailable
         )
         status = service_status(service, service_lookup(view), now_ms)
-        if is_attributed or is_version_at_fault(status, now_ms - found.duration_ms, now_ms):
+        from_ms = now_ms - found.duration_ms
+        if (
+            is_attributed
+            or is_version_at_fault(status, from_ms, now_ms)
+            or has_only_restarted(view, service, from_ms)
+        ):
             counts.spec_version = service.spec_version
         counts.stack_revision = stored.stack_revision
         if not stored.errors:

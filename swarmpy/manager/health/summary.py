@@ -62,6 +62,7 @@ from swarmpy.manager.health.likely_causes import explain_failures
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.slow_disks import problems_with_disk
 from swarmpy.manager.health.snapshot import Snapshot
+from swarmpy.manager.health.undone_release import undone_release
 from swarmpy.manager.health.variable_notes import variable_notes
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
@@ -281,7 +282,8 @@ class _Summary:
             gateway = [with_way_out(self._view, service, one) for one in gateway]
             gateway = not_answering_problems(status, self._view) or gateway  # timeouts are 5xx too
             gateway += own_proxy_problems(status, self._view)
-            problems = (*status.problems, *gateway, *undone_migration(self._view, service))
+            undone = (*undone_migration(self._view, service), *undone_release(self._view, service))
+            problems = (*status.problems, *gateway, *undone)
             explained = explain_failures(self._view, replicas, problems, self._snapshot.now_ms)
             self._add_for_row(explained, "service", service)
             totals.tasks_pending += len(replicas.pending)

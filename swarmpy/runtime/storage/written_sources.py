@@ -10,7 +10,7 @@ from typing import Any
 import structlog
 
 from swarmpy.core.model.binds import is_within
-from swarmpy.core.storage.written_sources import SourceState, source_change
+from swarmpy.core.storage.written_sources import SourceState, is_disk_missing, source_change
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT, PATH_STATE_UNKNOWN
 from swarmpy.runtime.json_file import read_records, replace_json
 from swarmpy.runtime.storage.host_paths import REPLACED, path_state
@@ -20,6 +20,8 @@ from swarmpy.system.linux import birth_time_ns
 log = structlog.get_logger()
 
 FORMAT = 1
+
+type States = dict[str, SourceState]
 
 type Inspect = Callable[[Sequence[str]], Awaitable[Mapping[str, SourceState | None]]]
 """Returns the state of each path; None, or no entry, if that is unknown."""
@@ -52,7 +54,8 @@ class SourceRecords:
         """Without a file, the records last as long as this object."""
         self._inspect = inspect
         self._file = file
-        self._records = {} if file is None else load_sources(file)
+        stored = None if file is None else read_records(file, FORMAT, _decode)
+        self._records, self._former = stored or ({}, {})
         self._awaiting_files: set[str] = set()
         self._saving = asyncio.Lock()
 
@@ -75,6 +78,15 @@ class SourceRecords:
         """Like `check`, for all recorded paths at or below one. Nothing is recorded."""
         return self._changes(await self._known(self._recorded_within(path)))
 
+    async def missing_disks_within(self, path: str) -> dict[str, str]:
+        """Return those of `changes_within` that would put new files on the wrong disk."""
+        found = await self._known(self._recorded_within(path))
+        return {
+            path: change
+            for path, change in self._changes(found).items()
+            if is_disk_missing(self._records[path], found[path])
+        }
+
     def _recorded_within(self, path: str) -> list[str]:
         return [recorded for recorded in self._records if is_within(recorded, path)]
 
@@ -84,7 +96,10 @@ class SourceRecords:
 
     def _changes(self, found: Mapping[str, SourceState]) -> dict[str, str]:
         known = (path for path in found if path in self._records)
-        changes = {path: source_change(self._records[path], found[path]) for path in known}
+        changes = {
+            path: source_change(self._records[path], found[path], self._former.get(path))
+            for path in known
+        }
         return {path: change for path, change in changes.items() if change}
 
     async def _record(self, found: Mapping[str, SourceState]) -> None:
@@ -93,23 +108,31 @@ class SourceRecords:
         self._awaiting_files.update(path for path, one in found.items() if not one.has_files)
         if found.items() <= self._records.items():
             return
+        for path, state in found.items():
+            if path in self._records and self._records[path].disk != state.disk:
+                self._former[path] = self._records[path]
         self._records.update(found)
         if self._file is None:
             return
         async with self._saving:
-            paths = {path: asdict(state) for path, state in self._records.items()}
+            stored = _encode(self._records, self._former)
             try:
-                await asyncio.to_thread(
-                    replace_json, self._file, {"format": FORMAT, "paths": paths}
-                )
+                await asyncio.to_thread(replace_json, self._file, stored)
             except OSError as error:
                 log.warning("source_records_not_saved", path=str(self._file), error=str(error))
 
 
-def load_sources(file: Path) -> dict[str, SourceState]:
-    """Return the stored records by path; none if the file is unreadable."""
+def _encode(records: States, former: States) -> dict[str, object]:
+    stored = {"format": FORMAT, "paths": {path: asdict(one) for path, one in records.items()}}
+    if former:
+        stored["former"] = {path: asdict(one) for path, one in former.items()}
+    return stored
 
-    def decode(stored: Any) -> dict[str, SourceState]:
-        return {path: SourceState(**fields) for path, fields in stored["paths"].items()}
 
-    return read_records(file, FORMAT, decode) or {}
+def _decode(stored: Any) -> tuple[States, States]:
+    """Return the record of each path, and the last one on another disk if there is one."""
+
+    def states(section: Any) -> States:
+        return {path: SourceState(**fields) for path, fields in section.items()}
+
+    return states(stored["paths"]), states(stored.get("former", {}))

@@ -338,7 +338,7 @@ def test_start_first_stops_first_for_files_in_an_anonymous_volume(site):
     site.deploy("sf")
     write(2)
     warning = "sf_app stops first despite start-first"
-    until(lambda: warning in site.plan("sf"), 60, "the node reports the files")
+    until(lambda: warning in site.plan("sf"), 60, "the node reports the volume")
     assert warning in site.deploy("sf")
     assert site.shell("sf_app", READ) == ["1", "2"]
 

@@ -20,7 +20,6 @@ OTHER_DATA = (
     "DirectoryStartsEmpty"
 )
 """What announces that an edit leads to other data."""
-RESTARTS = ("stack-restart", "service-restart", "service-update", "rotate", "env-apply")
 OTHER_COPY = (
     "VolumeSplit DirectorySplit PathSplit PathDataElsewhere PathNotShared PathAwaitsRestart "
     "PathNotBound NodesNotSurveyed"
@@ -211,24 +210,6 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
             continue
         facts = _circumstances(history, earlier, at_s)
         codes = []
-        files = (one.after.file for one in history.between(earlier.task.started_s, at_s))
-        services = filter(None, (file and file.service(reader.service.key) for file in files))
-        has_new_ports = len({(one.target_port, one.entries) for one in services}) > 1
-        # A version that has taken over without writing passes its own volume on to a rollback.
-        heirs = [
-            x for x in uses[:index] if x.task.started_s < earlier.task.ended_s < x.task.ended_s
-        ]
-        # A task that only reads can still be using the writer's volume.
-        heirs += (x for x in uses[:index] if earlier.file in x.found and x.task.ended_s > at_s)
-        is_updated = any(one.task.version != earlier.task.version for one in (reader, *heirs))
-        actions = {one.step.action for one in history.between(earlier.task.started_s, at_s)}
-        is_updated |= "deploy" in actions and earlier.task.exit_code == 1  # it repeats the update
-        is_updated |= not actions.isdisjoint(RESTARTS) or _starts_beside_other_version(
-            history, reader
-        )
-        is_updated |= has_new_ports or _undoes_service_update(history, earlier, at_s)
-        if is_updated and "start-first" in facts and not _continues_failure(reader, uses[:index]):
-            codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
             codes.append("OverlappingRunStartsEmpty")
         if earlier.task.node != reader.task.node and "several-replicas" in facts:
@@ -243,14 +224,6 @@ def _follows_a_reader(use: Use, writer: Use, earlier: list[Use]) -> bool:
     has_taken_over = writer.task.ended_s < last.task.ended_s <= use.task.started_s
     is_judged = has_taken_over and last.service.only_reads and writer.file not in last.found
     return is_judged and last.task.node == use.task.node
-
-
-def _undoes_service_update(history: History, use: Use, at_s: float) -> bool:
-    """Return whether a rollback replaces a task only for what `service update` had changed."""
-    earlier = (one.step for one in history.between(0, use.task.started_s))
-    was_updated = any((x.action, x.name) == ("service-update", use.service.name) for x in earlier)
-    later = history.between(use.task.started_s, at_s)
-    return was_updated and any(one.step.action == "rollback" for one in later)
 
 
 def _is_withdrawn(new: Task, old: Task, service: Service) -> bool:
@@ -276,26 +249,6 @@ def _without_crashing_rivals(history: History, reader: Use, before: list[Use]) -
     if own in volumes and (is_restart or own != before[newest].file):
         return [one for one in before if volumes[one.file] == own]
     return [one for one in before[newest:] if volumes[one.file] != before[newest].file] or before
-
-
-def _continues_failure(reader: Use, earlier: list[Use]) -> bool:
-    """Return whether a good stop-first version has a volume on which every task has crashed."""
-    writers = [one for one in earlier if one.file in reader.found]
-    has_failed = all(one.service.flaw == "crash" for one in writers)
-    return bool(writers) and has_failed and not (reader.service.flaw or reader.service.order)
-
-
-def _first_record(use: Use, earlier: list[Use]) -> str:
-    """Return the oldest record file of the volume that a task has mounted, which identifies it."""
-    return next((one.file for one in earlier if one.file in use.found), use.file)
-
-
-def _starts_beside_other_version(history: History, use: Use) -> bool:
-    """That task has the slot's volume even without the mount, since its image may declare it."""
-    own = use.task
-    in_slot = (x for x in history.run.tasks if (x.service, x.slot) == (own.service, own.slot))
-    running = (x for x in in_slot if x.started_s < own.started_s < x.ended_s)
-    return any(one.version != own.version for one in running)
 
 
 def _is_restart(use: Use, earlier: list[Use]) -> bool:
@@ -347,6 +300,11 @@ def _restores_absent_source(history: History, reader: Use) -> bool:
     return (
         reader.mount.read_only and not reader.found and was_absent and deployed[-1].exit_code != 0
     )
+
+
+def _first_record(use: Use, earlier: list[Use]) -> str:
+    """Return the oldest record file of the volume that a task has mounted, which identifies it."""
+    return next((one.file for one in earlier if one.file in use.found), use.file)
 
 
 def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:

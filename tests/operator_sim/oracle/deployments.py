@@ -494,13 +494,10 @@ def _service_rollback(history: History, period: Period) -> Iterator[Violation]:
         is_new = period.started_s < task.started_s < period.ended_s
         if is_new and period.before.flaw(service) and service.flaw != "rare-crash":
             message = f"the rollback of {service.name} chose a version that had failed"
-            flawed = _while_flawed(history, period, service)
             facts = circumstances(
                 "service",
                 service.flaw,
                 health_check=service.has_health_check,
-                updated=any(one.step.action in {"rotate", "service-update"} for one in flawed),
-                second_flaw_on_data=has_second_flaw_on_data(flawed),
             )
             yield Violation(2, "rollback-to-bad-version", task.started_s, message, facts)
             return

@@ -15,8 +15,6 @@ from tests.operator_sim.scenario import CHECK_FLAWS, OTHER_STACK, STACK, File, S
 WITHIN_S = 60
 SLICE_S = 10
 """Requests keep failing if some fail in every period of this length."""
-REPLACEMENT_S = 40
-"""A task becomes ready, and the leader then takes two samples of the responses."""
 STANDBY_PROBLEMS = {"StandbyMissing", "StandbyStale", "FailoverUnavailable"}
 NO_BACKUP = "BackupServiceAmbiguous BackupServiceMissing PerNodeUnprotected BackupStopped"
 DOWN = {"NodeDown", "ManagerUnreachable", "QuorumAtRisk", "NodesUnconfirmed"}
@@ -117,36 +115,11 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
                     entry_removed=before and before.serving(entry) is None,
-                    restarted_after_rollback=_is_restarted_after_rollback(history, entry, at_s),
-                    replaced_during_errors=_is_replaced_during_errors(
-                        history, service, entry, at_s
-                    ),
                 )
                 message = (
                     f"requests to {entry} have failed for a minute, and status does not say why"
                 )
                 yield Violation(4, "silent-failure", at_s, message, facts)
-
-
-def _is_replaced_during_errors(history: History, service: Service, entry: str, at_s: float) -> bool:
-    """Return whether a command that began after a recent 500 has just started a task."""
-    recent = history.requests(entry, at_s - WITHIN_S, at_s)
-    first_error_s = min((one.ended_s for one in recent if one.error == "500"), default=at_s)
-    later = (one for one in history.between(first_error_s, at_s) if one.started_s > first_error_s)
-    command_s = min((one.started_s for one in later), default=at_s)
-    from_s = max(command_s, at_s - REPLACEMENT_S)
-    own = (x for x in history.run.tasks if (x.stack, x.service) == (STACK, service.name))
-    return any(from_s < task.started_s < at_s for task in own)
-
-
-def _is_restarted_after_rollback(history: History, entry: str, at_s: float) -> bool:
-    """Return whether a restart has followed the rollback that removed a new port or host."""
-    from_s = at_s - WITHIN_S
-    before = _before_failure(history, history.state_at(from_s), from_s)
-    periods = history.between(0, from_s + SLICE_S)  # up to the first `status` of that minute
-    later = itertools.takewhile(lambda one: not one.file, reversed(periods))
-    is_restarted = any(one.step.action in {"stack-restart", "service-restart"} for one in later)
-    return is_restarted and before is not None and before.serving(entry) is None
 
 
 def _before_failure(history: History, state: State, at_s: float) -> File | None:

@@ -71,8 +71,8 @@ REMOVED_WITH_DATA = risk(
 )
 EARLIER_DATA_UNUSED = risk(
     "EarlierDataUnused",
-    "{mounts_text} may start empty, while the stack's earlier data stays in {place_text}, which "
-    "nothing mounts",
+    "{mounts_text} may start empty or on older data, while the stack's earlier data stays in "
+    "{place_text}, which nothing mounts",
     "to keep using that, {remedy_text}",
     meaning="New mounts may start empty, while nothing mounts the stack's earlier data.",
     code="StartsEmpty",
@@ -87,9 +87,9 @@ UPDATE_STARTS_EMPTY = risk(
 )
 STOPS_FIRST_FOR_DATA = warning(
     "StopsFirstForData",
-    "{object} stops first despite start-first, because its new task needs the files in the "
+    "{object} stops first despite start-first, because its new task needs the "
     "anonymous volume at {path}; requests to it wait or fail meanwhile",
-    "if it does not need them, mark that path as disposable in x-swarmpy.data",
+    "if it needs no file there, mark that path as disposable in x-swarmpy.data",
 )
 ANONYMOUS_VOLUME = note(
     "AnonymousVolume",

@@ -19,7 +19,7 @@ from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.deploy.history.probation import continue_probation
-from swarmpy.manager.deploy.history.service_revisions import reopen_verdict
+from swarmpy.manager.deploy.history.service_revisions import good_revision_instead, reopen_verdict
 from swarmpy.manager.events import record_service_update
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.queries.stack_variables import values_to_hide
@@ -67,6 +67,10 @@ class Rollouts:
                     reject_if_stopped(service)
                     swap_with_previous(service, digests, tx.view, self._ctx.now_ms)
                 else:
+                    if good := good_revision_instead(tx.view, service):
+                        spec = resolve_references(good.spec, names_for(good.spec, tx.view))
+                        service.previous_spec.CopyFrom(spec)
+                        digests = digests_of_revision(tx.view, service, good.spec, good.number)
                     roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
             check_update(tx.view, tx.view.services.get(service.id), service)

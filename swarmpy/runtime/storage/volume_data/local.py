@@ -10,7 +10,7 @@ import errno
 import os
 import re
 import struct
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -119,6 +119,7 @@ class LocalVolumeData:
         self, volume: Volume, staging_id: str, write: Callable[[Path], Awaitable[None]]
     ) -> None:
         staging = Staging(volume.id, staging_id)
+        await self._require_disk(volume)
         async with self._lock(staging):
             with _translated_errors("write", volume.spec.name):
                 directory = await self._directories.create_staging(volume, staging)
@@ -180,6 +181,7 @@ class LocalVolumeData:
                     return
                 if not await asyncio.to_thread(copy.is_ready):
                     raise WrongState(f"the staging copy of volume {name!r} is incomplete")
+                await self._require_disk(volume)
                 if not replace and await self.has_data(volume):
                     raise AlreadyExists(
                         f"the node already has data of volume {name!r}",
@@ -227,10 +229,21 @@ class LocalVolumeData:
             await run_with_pipe(stream, lambda pipe: read(directory, pipe))
         return totals.result()
 
+    async def _require_disk(self, volume: Volume) -> None:
+        """Refuse to replace this node's host path while its disk is not mounted.
+
+        The record of a path whose data is on another node may be years old, so it blocks nothing.
+        """
+        if data_kind(volume).is_host_path and self._node_id in volume.node_ids:
+            self._refuse(await self._sources.missing_disks_within(volume.host_path.path))
+
+    def _refuse(self, changes: Mapping[str, str]) -> None:
+        for path, change in changes.items():
+            raise WrongState(f"{path} {change}", remedy=source_remedy(path, self._node_id))
+
     async def _existing(self, volume: Volume, totals: Totals) -> Path:
         if data_kind(volume).is_host_path:
-            for path, change in (await self._sources.changes_within(volume.host_path.path)).items():
-                raise WrongState(f"{path} {change}", remedy=source_remedy(path, self._node_id))
+            self._refuse(await self._sources.changes_within(volume.host_path.path))
         directory = await self._directories.find(volume)
         if directory is None:
             raise NotFound(
@@ -251,6 +264,7 @@ class LocalVolumeData:
         work: Callable[[StagingCopy, Path | None, Pipe, Totals], None],
     ) -> CopyResult:
         staging, totals = Staging(volume.id, staging_id), Totals()
+        await self._require_disk(volume)
         async with self._lock(staging):
             with _translated_errors("write", volume.spec.name, totals):
                 current = await self._directories.find(volume)
