@@ -47,20 +47,25 @@ def _merged(base: Any, new: Any, current: Any) -> Any:
     if all(isinstance(one, dict) for one in sides):
         values = {key: _merged(*(one.get(key) for one in sides)) for key in {**current, **new}}
         return {key: value for key, value in values.items() if value is not None}
-    if all(isinstance(one, list) for one in sides):
-        keyed = list(map(_by_key, sides))
-        if all(keyed):
-            return list(_merged(*keyed).values())
+    if all(map(_has_unique_keys, sides)):
+        keyed = ({_key(item): item for item in one} for one in sides)
+        return list(_merged(*keyed).values())
     # What a command has removed stays removed.
     if current is None and isinstance(base, dict) and isinstance(new, dict) and "name" in new:
         return None
     return new
 
 
-def _by_key(items: list[Any]) -> dict[str, Any]:
-    """Return the items of a list by what identifies them, or {} if nothing does."""
-    if not all(isinstance(item, dict) for item in items):
-        return {}
-    keys = [next(filter(None, map(item.get, ITEM_KEY_FIELDS)), "") for item in items]
-    by_key = dict(zip(map(str, keys), items, strict=True))
-    return by_key if len(by_key) == len(items) else {}
+def _has_unique_keys(value: Any) -> bool:
+    """Return whether a value is a list of messages that their keys tell apart."""
+    if not (isinstance(value, list) and all(isinstance(item, dict) for item in value)):
+        return False
+    return len(set(map(_key, value))) == len(value)
+
+
+def _key(item: dict[str, Any]) -> str:
+    """Return what identifies an item of a list, such as its name or its target."""
+    for field in ITEM_KEY_FIELDS:
+        if item.get(field):
+            return str(item[field])
+    return ""

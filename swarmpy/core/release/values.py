@@ -84,13 +84,24 @@ def returning_values(
     found: set[str] = set()
 
     def search(text: str, other: str) -> str:
-        for one in replacements:
-            if len(one.old) >= DISTINCTIVE_CHARS and one.old in text and one.old not in other:
-                found.add(one.name)
+        found.update(one.name for one in replacements if _returns(one, text, other))
         return text
 
     _change_fields(spec, current, search)
     return found
+
+
+def _returns(value: Replacement, text: str, current: str) -> bool:
+    """Return whether a text has an old value that the `current` text of its field lacks."""
+    if len(value.old) >= DISTINCTIVE_CHARS:
+        return value.old in text and value.old not in current
+    # A short value counts only as a whole word, in a field that has the new value today.
+    is_replaced = _has_word(current, value.new) and not _has_word(current, value.old)
+    return is_replaced and _has_word(text, value.old)
+
+
+def _has_word(text: str, word: str) -> bool:
+    return bool(word and re.search(rf"(?<!\w){re.escape(word)}(?!\w)", text))
 
 
 def _change_fields(message: Message, other: Message, change: Change) -> None:

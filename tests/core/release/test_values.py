@@ -4,7 +4,12 @@ import pytest
 
 from swarmpy.core.release.history import is_good, is_release, release_at
 from swarmpy.core.release.merge import with_variable_changes
-from swarmpy.core.release.values import Replacement, unapplied_variables, with_new_values
+from swarmpy.core.release.values import (
+    Replacement,
+    returning_values,
+    unapplied_variables,
+    with_new_values,
+)
 from swarmpy.pb.objects_pb2 import StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.core.release.make_golden import GOLDEN
@@ -47,3 +52,21 @@ def test_a_stored_record_is_read():
     assert release_at([release, record], 4) is release
     assert (record.stopped_names, record.spec.services[0].replicated.replicas) == (["shop_web"], 3)
     assert list(unapplied_variables(record, {"TAG": "2", "UNUSED": "1"})) == ["TAG"]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "today", "returns"),
+    [
+        ("--signup=on --old", "--signup=off --new", True),
+        ("--connections --old", "--signup=off --new", False),
+        ("--cache=on --old", "--new", False),
+        ("--cache=on --old", "--cache=on --signup=off", False),
+    ],
+)
+def test_a_short_value_returns_only_in_place_of_the_new_one(earlier, today, returns):
+    def stack(text):
+        container = {"name": "web", "environment": {"OPTIONS": text}}
+        return StackSpec(services=[{"name": "s_web", "task": {"containers": [container]}}])
+
+    found = returning_values(stack(earlier), stack(today), [Replacement("SIGNUP", "on", "off")])
+    assert found == ({"SIGNUP"} if returns else set())

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from swarmpy.core.findings.catalogue.values import OLD_VALUE_RETURNS, VALUES_KEPT
 from swarmpy.core.model.file_versions import (
@@ -32,6 +32,13 @@ from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 _COMPARED: Final = ("services", "cron_jobs", "routes", "configs", "secrets")
 
 
+class RollbackSpecs(NamedTuple):
+    recorded: StackSpec
+    """For the new revision."""
+    applied: StackSpec
+    """The same, with the replica counts that commands have set."""
+
+
 @dataclass(frozen=True)
 class ManualRollback:
     """The specs have the contents of their files."""
@@ -45,21 +52,19 @@ class ManualRollback:
     files: Mapping[str, Sequence[File]]
     """"config" or "secret" -> all versions that the stack has."""
 
-    def specs(self) -> tuple[StackSpec, StackSpec]:
-        """Return the spec for the new revision, and the same with today's replica counts."""
+    def specs(self) -> RollbackSpecs:
+        """Return the choice that keeps the most of what runs, and still undoes something."""
         with_values = self._with_later_values()
         with_passwords = deepcopy(with_values)
         self._replace(with_passwords, list(self._passwords()))
-        scaled = self._with_manual_scales(with_passwords)
-        if self._changes_stack(scaled):
-            return with_passwords, scaled
-        # An automatic rollback may have left nothing to undo, so only a named target ends a scale.
-        is_named = self.target not in self.releases[:-1]
+        usual = RollbackSpecs(with_passwords, self._with_manual_scales(with_passwords))
+        if self._changes_stack(usual.applied):
+            return usual
         for spec in (with_passwords, with_values, self.target_spec):
-            applied = spec if is_named else self._with_manual_scales(spec)
+            applied = spec if self._may_undo_scales else self._with_manual_scales(spec)
             if self._changes_stack(applied):
-                return spec, applied
-        return with_passwords, scaled
+                return RollbackSpecs(spec, applied)
+        return usual
 
     def findings(self, spec: StackSpec) -> Iterator[Finding]:
         """Yield a note for the values that `spec` keeps, and a risk for each that it cannot."""
@@ -72,6 +77,15 @@ class ManualRollback:
         kept.update(one.name for one in self._kept_secrets)
         if names := sorted(kept - old):
             yield VALUES_KEPT(*names)
+
+    @property
+    def _may_undo_scales(self) -> bool:
+        """Whether the target is the current release or a record, which only `--to` can choose.
+
+        After an automatic rollback, a plain `stack rollback` finds nothing to undo, and that must
+        not make it end a scale.
+        """
+        return self.target not in self.releases[:-1]
 
     @cached_property
     def _undone(self) -> StackRevision:
