@@ -11,6 +11,7 @@ interface Entry {
   impersonated: string;
   verb: string;
   objects: string[];
+  details: string[];
   outcome: string;
   error: string;
   source: string;
@@ -56,7 +57,7 @@ export function Audit() {
       <div class="card">
         <div class="toolbar">
           <SearchBox label="Filter by user" value={user} onChange={changed(setUser)} />
-          <SearchBox label="Filter by object" value={object} onChange={changed(setObject)} />
+          <SearchBox label="Filter by request" value={object} onChange={changed(setObject)} />
           <select
             aria-label="Outcome"
             value={outcome}
@@ -115,6 +116,7 @@ export function Audit() {
                   cell: (row) => (
                     <>
                       <strong>{row.verb}</strong> <span class="wrap">{row.objects.join(", ")}</span>
+                      {row.details.length > 0 && <div class="wrap">{row.details.join(", ")}</div>}
                       <div class="cell-note phone-only">
                         {new Date(row.at_ms).toLocaleString()} · {shortUser(row.user)}
                       </div>

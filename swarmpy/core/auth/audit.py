@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
+from swarmpy.core.auth.audit_details import details_of
 from swarmpy.core.auth.resources import proxy_permission
 from swarmpy.errors import (
     InvalidInput,
@@ -80,7 +81,7 @@ def reads_secrets(request: WatchRequest) -> bool:
 
 
 def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str], str]) -> None:
-    """Fill in the verb and objects of a call. `name_of` turns a row id into a name."""
+    """Fill in the verb, objects and details of a call. `name_of` turns a row id into a name."""
     verb, *words = re.findall("[A-Z][a-z]*", call.replace("PortForward", "Portforward"))
     if verb == "Batch":
         verb, *words = words
@@ -102,11 +103,16 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
         names = iter([f"image/{request.namespace}_{request.name}"])
     if isinstance(request, AddUserRequest | RemoveUserRequest):
         names = iter([f"user/{request.namespace}_{request.name}", *names])
-    entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
-    if omitted := sum(1 for _ in names):
-        entry.objects.append(f"and {omitted} more")
+    entry.objects.extend(_limited(names))
     if not entry.objects and kind:
         entry.objects.append(kind)
+    entry.details.extend(_limited(details_of(request)))
+
+
+def _limited(texts: Iterator[str]) -> Iterator[str]:
+    yield from map(printable, islice(texts, OBJECTS_MAX))
+    if omitted := sum(1 for _ in texts):
+        yield f"and {omitted} more"
 
 
 def _access_checks(request: Any) -> list[Any]:
@@ -241,12 +247,13 @@ def limit_of(query: AuditQuery) -> int:
 
 def matches(query: AuditQuery, entry: AuditEntry) -> bool:
     """Return whether an entry passes all filters of a query."""
+    request = (entry.verb, *entry.objects, *entry.details)
     return (
         query.since_ms <= entry.at_ms <= (query.until_ms or entry.at_ms)
         and (query.user in entry.user or query.user in entry.impersonated_user)
         and query.source in {"", entry.source}
         and query.verb in {"", entry.verb}
-        and (not query.object or any(query.object in item for item in entry.objects))
+        and any(query.object in text for text in request)
         and (not query.HasField("outcome") or query.outcome == entry.outcome)
     )
 

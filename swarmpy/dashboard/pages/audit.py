@@ -40,6 +40,7 @@ def _row(entry: AuditEntry) -> Json:
         "impersonated": entry.impersonated_user,
         "verb": f"{entry.verb} (dry run)" if entry.dry_run else entry.verb,
         "objects": list(entry.objects),
+        "details": list(entry.details),
         "outcome": enum_value_name(AuditOutcome.DESCRIPTOR, entry.outcome),
         "error": entry.error,
         "source": entry.source,

@@ -5,7 +5,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from swarmpy.core.auth import audit
 from swarmpy.pb import control_pb2
-from swarmpy.pb.audit_pb2 import AuditEntry
+from swarmpy.pb.audit_pb2 import AuditEntry, AuditQuery
 
 
 def test_a_request_with_any_of_its_messages_is_described():
@@ -50,3 +50,43 @@ def test_a_stop_a_start_and_a_removal_say_what_they_did(call, fields, recorded):
     entry = AuditEntry()
     audit.describe(entry, call, getattr(control_pb2, f"{call}Request")(**fields), str)
     assert [entry.verb, *entry.objects] == recorded.split()
+
+
+@pytest.mark.parametrize(
+    ("call", "fields", "details"),
+    [
+        ("DeployStack", {"spec": {"name": "shop"}}, []),
+        ("DeployStack", {"revision": 2}, ["rollback to revision 2"]),
+        ("DeployStack", {"applies_variables": True}, ["apply the stored variables"]),
+        ("DeployStack", {"accept": ["StartsEmpty:shop_db"]}, ["accept StartsEmpty:shop_db"]),
+        ("RollbackService", {"service": "web"}, ["rollback to the previous version"]),
+        ("ScaleService", {"service": "web", "replicas": 0}, ["scale to 0"]),
+        (
+            "UpdateStackVariables",
+            {"values": {"KEY": "hidden"}, "remove": ["OLD\n"]},
+            ["set variable KEY", "remove variable OLD\\n"],
+        ),
+        (
+            "RestoreStack",
+            {"point_id": "a", "data_only": True},
+            ["restore point a", "only the data"],
+        ),
+        ("FollowStack", {"action": "FOLLOW_ACTION_PAUSE"}, ["pause"]),
+        (
+            "FollowStack",
+            {"action": "FOLLOW_ACTION_DEPLOY", "secrets": {"variables": "KEY=hidden"}},
+            ["deploy", "set variables for commits"],
+        ),
+        ("UpdateNode", {"availability": "AVAILABILITY_DRAIN"}, ["availability drain"]),
+        ("AddUser", {"name": "ann", "role": "view"}, ["role view"]),
+    ],
+)
+def test_the_details_say_what_was_done_and_a_query_finds_them(call, fields, details):
+    method = control_pb2.DESCRIPTOR.services_by_name["Control"].methods_by_name[call]
+    entry = AuditEntry()
+    audit.describe(entry, call, GetMessageClass(method.input_type)(**fields), str)
+    assert entry.details == details
+    assert "hidden" not in str(entry)
+    for text in (entry.verb, *details):
+        assert audit.matches(AuditQuery(object=text), entry)
+    assert not audit.matches(AuditQuery(object="something else"), entry)

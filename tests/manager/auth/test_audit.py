@@ -117,13 +117,22 @@ async def test_revision_histories_record_the_user(swarm):
     assert [row.deployed_by for row in swarm.store.view.stack_revisions] == ["system:admin"]
 
 
+OTHER_NAMES = {
+    "ExecRequest": ["user"],
+    "RunTaskRequest": ["user"],
+    "SetStoppedRequest": ["services"],
+    "DeployStackRequest": ["services"],
+    "RestoreStackRequest": ["point_id", "source"],
+    "FollowStackRequest": ["approve", "unset_variables"],
+    "UpdateStackVariablesRequest": ["remove"],
+}
+"""The fields that have names only in these messages."""
+
+
 def fill(message, depth=0):
     """Put a canary into every text field that is not a name."""
     names = {*audit.NAME_FIELDS, "name", "kind", "task_id", "declared", "tables", "namespace"}
-    if message.DESCRIPTOR.name in {"ExecRequest", "RunTaskRequest"}:
-        names.add("user")
-    if message.DESCRIPTOR.name == "SetStoppedRequest":
-        names.add("services")
+    names.update(["accept", *OTHER_NAMES.get(message.DESCRIPTOR.name, ())])
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
         is_question = message.DESCRIPTOR is AccessQuestion.DESCRIPTOR

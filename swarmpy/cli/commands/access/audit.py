@@ -1,5 +1,6 @@
 """`swarmpy audit`: searches the audit logs of all managers."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -19,7 +20,7 @@ app = command_app()
 OUTCOMES = {
     enum_value_name(AuditOutcome.DESCRIPTOR, value): value for value in AuditOutcome.values()
 }
-OBJECTS_SHOWN = 3
+TEXTS_SHOWN = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +41,10 @@ class AuditFlags:
     source: Annotated[str, typer.Option(help="Filter by client IP address, or 'local'.")] = ""
     verb: Annotated[str, typer.Option(help="Filter by verb (e.g. apply, remove, exec).")] = ""
     object: Annotated[
-        str, typer.Option(help="Filter by a substring of KIND/NAME (e.g. secret/shop_).")
+        str,
+        typer.Option(
+            help="Filter by a substring of KIND/NAME, the verb or the details (e.g. secret/shop_)."
+        ),
     ] = ""
     outcome: Annotated[str, typer.Option(metavar="|".join(OUTCOMES), help="Filter by outcome.")] = (
         ""
@@ -58,9 +62,9 @@ def _user(entry: AuditEntry) -> str:
     return f"{entry.user} as {entry.impersonated_user}" if entry.impersonated_user else entry.user
 
 
-def _objects(entry: AuditEntry) -> str:
-    more = ", ..." if len(entry.objects) > OBJECTS_SHOWN else ""
-    return ", ".join(entry.objects[:OBJECTS_SHOWN]) + more
+def _shortened(texts: Sequence[str]) -> str:
+    more = ", ..." if len(texts) > TEXTS_SHOWN else ""
+    return ", ".join(texts[:TEXTS_SHOWN]) + more
 
 
 _COLUMNS: Columns[AuditEntry] = {
@@ -68,9 +72,9 @@ _COLUMNS: Columns[AuditEntry] = {
     "USER": _user,
     "SOURCE": lambda entry: entry.source,
     "VERB": lambda entry: entry.verb + (" (dry run)" if entry.dry_run else ""),
-    "OBJECT": _objects,
+    "OBJECT": lambda entry: _shortened(entry.objects),
     "OUTCOME": lambda entry: enum_value_name(AuditOutcome.DESCRIPTOR, entry.outcome),
-    "MESSAGE": lambda entry: entry.error,
+    "MESSAGE": lambda entry: entry.error or _shortened(entry.details),
 }
 
 
