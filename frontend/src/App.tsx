@@ -2,9 +2,9 @@
 import { Menu, Monitor, Moon, Sun, WifiOff } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Login, Logout } from "./access/Login";
-import { Toasts } from "./components/Actions";
+import { ActionDialog } from "./components/Actions";
 import { Badge, Empty, Icon, Page } from "./components/basics";
-import { RiskQuestion } from "./components/Risks";
+import { Toasts } from "./components/Toasts";
 import { capitalize, userName } from "./format";
 import { type Connection, connection, useView } from "./live";
 import { GROUPS, PAGES } from "./pages";
@@ -120,7 +120,7 @@ function Frame(props: { status: Connection; theme: Theme; setTheme: (theme: Them
         <Banner status={status} />
         <Content key={pageKey} id={rest[0] ?? ""} path={rest} />
         <Toasts />
-        <RiskQuestion />
+        <ActionDialog />
       </main>
     </div>
   );

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,8 +16,8 @@ from starlette.staticfiles import StaticFiles
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from swarmpy import errors
-from swarmpy.client.transport.consent import accepting
-from swarmpy.core.findings.catalogue import accepted_codes
+from swarmpy.client.client import Client
+from swarmpy.dashboard.actions import Actions
 from swarmpy.dashboard.auth import Authenticator, Unauthenticated
 from swarmpy.dashboard.live import (
     CLOSE_RECONNECT,
@@ -26,11 +26,10 @@ from swarmpy.dashboard.live import (
     status_message,
     wait_for_session,
 )
-from swarmpy.dashboard.pages import ACTIONS, VIEWS
+from swarmpy.dashboard.pages import VIEWS
 from swarmpy.dashboard.terminal import serve_terminal
-from swarmpy.dashboard.views import Params, Stream, View, error_model
+from swarmpy.dashboard.views import Json, Params, Stream, View, error_model
 from swarmpy.interfaces.clock import Clock
-from swarmpy.rpc import call_warnings
 
 STATIC = Path(__file__).with_name("static")
 BODY_MAX_BYTES = 2 << 20
@@ -68,26 +67,23 @@ def create_app(
             async with tabs:
                 await LiveConnection(socket, session, all_views, clock).serve()
 
-    async def act(request: Request) -> Response:
+    async def post(
+        handle: Callable[[str, Client, Params], Awaitable[Json]], request: Request
+    ) -> Response:
         try:
             session = await authenticator.authenticate(request)
             session.require_writable()
-            action = ACTIONS.get(request.path_params["name"])
-            if action is None:
-                raise errors.NotFound("unknown action", remedy="reload the page")
             params = await read_params(request)
-            warnings: list[str] = []
-            accept = accepted_codes(params.text("accept", "").splitlines())
-            with call_warnings.handled_by(warnings.append), accepting(accept):
-                result = await action(session.client, params)
-            return JSONResponse({**result, "call_warnings": list(dict.fromkeys(warnings))})
+            return JSONResponse(await handle(request.path_params["name"], session.client, params))
         except errors.SwarmPyError as error:
             return error_response(error)
 
+    actions = Actions()
     return Starlette(
         routes=[
             WebSocketRoute("/api/live", live),
-            Route("/api/actions/{name}", act, methods=["POST"]),
+            Route("/api/plans/{name}", partial(post, actions.plan), methods=["POST"]),
+            Route("/api/actions/{name}", partial(post, actions.run), methods=["POST"]),
             WebSocketRoute("/api/terminal", partial(serve_terminal, authenticator=authenticator)),
             Mount("/", _Assets(directory=STATIC, html=True)),
         ]

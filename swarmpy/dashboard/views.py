@@ -3,7 +3,7 @@
 import asyncio
 import base64
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import Any, Literal
 
 from swarmpy.client.client import Client
@@ -177,6 +177,8 @@ class Offer:
     """The label of the dialog's button, if it is not `label`."""
     next_page: Sequence[str] = ()
     """The path to open afterwards, for example if the action removes the page's object."""
+    seen: Mapping[str, str] = field(default_factory=dict)
+    """The versions of the objects that it changes, from the functions of `seen.py`."""
 
     @property
     def permissions(self) -> Sequence[AccessQuestion]:
@@ -190,10 +192,10 @@ async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> 
             "action": offer.action,
             "label": offer.label,
             "subject": subject,
-            "params": offer.params,
+            "params": {**offer.params, "seen": offer.seen},
             "confirm": offer.confirm,
             "danger": offer.danger,
-            "fields": [asdict(field) for field in offer.fields],
+            "fields": list(map(asdict, offer.fields)),
             "submit": offer.submit or offer.label,
             "next_page": offer.next_page,
         }

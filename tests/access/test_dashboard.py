@@ -10,7 +10,8 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.dashboard.apps import _kinds, dashboard_app
 from swarmpy.dashboard.auth import Session
 from swarmpy.dashboard.cache import WatchCache
-from swarmpy.dashboard.pages import ACTIONS, VIEWS
+from swarmpy.dashboard.pages import ACTIONS, PLANS, VIEWS
+from swarmpy.dashboard.pages.commits import plan_approval
 from swarmpy.dashboard.pages.kinds import kind_views
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, View, ViewContext
@@ -25,6 +26,7 @@ ALL_VIEWS = {**VIEWS, **kind_views(_kinds)}
 ROUTES = {
     "/api/live": "the views below",
     "/api/actions/{name}": "the actions below",
+    "/api/plans/{name}": "the actions below",
     "/api/terminal": "Exec in test_grpc.py",
     "": "static files",
 }
@@ -56,13 +58,12 @@ EXPECTED_VIEWS = {
     **rows("view", "logs", target="NS_web"),
     **rows("view", "cron_job", name="NS_nightly"),
     **rows("view", "restore_points stack_variables", name="NS"),
-    **rows("edit", "restore_plan", name="NS", point="abc"),
     **rows("edit", "stack_source", name="NS"),
     **rows(CLUSTER, "nodes node node_map node_usage node_what_if audit registries", id="w1"),
 }
 CONTENT = {"content:": "eA=="}
 EXPECTED_ACTIONS = {
-    **rows("edit", "plan_stack deploy_stack", name="NS", text=TEXT, index="1"),
+    **rows("edit", "deploy_stack", name="NS", text=TEXT, index="1"),
     **rows("edit", "roll_back_stack remove_stack back_up_stack", name="NS", revision=1),
     **rows(
         "edit", "approve_commit rebuild_stack pause_git stop_stack", name="NS", commit="abcdef0"
@@ -89,7 +90,9 @@ EXPECTED_ACTIONS = {
     **rows("edit", "create_config create_secret", name="new", stack="NS", **CONTENT),
     **rows("edit", "update_config remove_config", name="NS_conf", declared_in="NS", **CONTENT),
     **rows("edit", "update_secret remove_secret", name="NS_key", declared_in="NS", **CONTENT),
-    **rows("admin", "add_member remove_member", name="guest", namespace="NS", role="edit"),
+    **rows(
+        "admin", "add_member change_member remove_member", name="guest", namespace="NS", role="edit"
+    ),
     **rows(CLUSTER, "drain_node activate_node add_node", id="w1", role="worker"),
     **rows(
         CLUSTER, "log_in_registry log_out_registry", registry="r.test", username="u", password="p"
@@ -101,6 +104,7 @@ def test_every_route_view_and_action_has_an_expected_result():
     assert {route.path for route in dashboard_app(None, None).routes} == ROUTES.keys()
     assert ALL_VIEWS.keys() == EXPECTED_VIEWS.keys()
     assert ACTIONS.keys() == EXPECTED_ACTIONS.keys()
+    assert PLANS.keys() <= ACTIONS.keys()
 
 
 def params_in(namespace, params):
@@ -140,9 +144,7 @@ async def test_each_role_may_open_exactly_its_views():
                     return await first_model(view, context)
                 except PermissionDenied:
                     return DENIED
-                except NotFound as error:
-                    if view is ALL_VIEWS["restore_plan"]:  # the repository is empty
-                        return error
+                except NotFound:
                     return DENIED  # the state lacks what the role may not read
 
             await swarm.check(name, smallest, attempt)
@@ -150,11 +152,15 @@ async def test_each_role_may_open_exactly_its_views():
             watch.cancel()
 
 
-async def test_each_role_may_run_exactly_its_actions():
+@pytest.mark.parametrize("handlers", [ACTIONS, PLANS], ids=["run", "plan"])
+async def test_each_role_may_run_and_plan_exactly_its_actions(handlers):
     async with matrix() as swarm:
-        for name, (smallest, params) in EXPECTED_ACTIONS.items():
+        for name, handler in handlers.items():
+            smallest, params = EXPECTED_ACTIONS[name]
+            if handler is plan_approval:  # it shows what the list of commits does
+                smallest = "view"
 
-            async def attempt(role, ns, action=ACTIONS[name], params=params):
+            async def attempt(role, ns, action=handler, params=params):
                 try:
                     return await action(swarm.clients[role], params_in(ns, params))
                 except PermissionDenied:

@@ -33,9 +33,17 @@ class Tab:
                 pass
         return message["data"] if "data" in message else message["error"]
 
+    async def plan(self, action: str, body: object) -> dict:
+        status, plan = await self.request(f"plans/{action}", body)
+        assert status == 200, plan
+        return plan
+
     async def post(self, action: str, body: object) -> tuple[int, dict]:
+        return await self.request(f"actions/{action}", body)
+
+    async def request(self, path: str, body: object) -> tuple[int, dict]:
         def send() -> tuple[int, dict]:
-            url = f"http://{self.address}/api/actions/{action}"
+            url = f"http://{self.address}/api/{path}"
             try:
                 response = urllib.request.urlopen(url, json.dumps(body).encode(), timeout=30)
             except urllib.error.HTTPError as error:

@@ -126,7 +126,7 @@ async def test_no_view_fails_or_has_the_value_of_a_secret(rule) -> None:
         async with open_tab(swarm.ed if rule else swarm.admin, dashboard_app) as tab:
             sent = [await tab.open(view, **params) for view, params in requests]
             text = SHOP % "other"
-            sent.append(await tab.post("plan_stack", {"name": "shop", "text": text}))
+            sent.append(await tab.request("plans/deploy_stack", {"name": "shop", "text": text}))
         assert ("kind: Secret" in json.dumps(sent)) == (rule != ("list", "pods"))
         for unwanted in ("canary", "Y2FuYXJ5", live.BUG.message):
             assert [item for item in sent if unwanted in json.dumps(item)] == []

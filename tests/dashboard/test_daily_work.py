@@ -51,7 +51,9 @@ async def take(tab, model: dict, label: str, **entered) -> dict:
             params[f"content:{name.removeprefix('content')}"] = base64.b64encode(value).decode()
         else:
             params[name] = value
-    status, result = await tab.post(offer["action"], offer["params"] | params)
+    params |= offer["params"]
+    plan = await tab.plan(offer["action"], params)
+    status, result = await tab.post(offer["action"], params | plan["params"])
     assert status == 200, result
     return result
 
@@ -191,7 +193,7 @@ async def test_a_namespaces_admin_manages_its_members_and_no_others() -> None:
             assert (await tab.open("members", search="bob"))["rows"][0]["roles"] == ["view"]
             await take(tab, bob, "Remove")
             assert names(await tab.open("members")) == ["ann"]
-            for action in ("add_member", "remove_member"):
+            for action in ("add_member", "change_member", "remove_member"):
                 body = {"name": "other", "namespace": "b", "role": "view"}
                 assert (await tab.post(action, body))[0] == 403
         async with open_tab(swarm.ed) as tab:
@@ -223,7 +225,7 @@ async def test_a_member_deploys_rolls_back_and_removes_the_stack_of_its_namespac
             await take(tab, await tab.open("new_secret"), "New secret", name="db", content=b"1")
             for tag in (1, 2):
                 body = {"name": "a", "text": text, "variables": f"TAG={tag}", "new": tag == 1}
-                _, planned = await tab.post("plan_stack", body)
+                planned = (await tab.plan("deploy_stack", body))["params"]
                 assert (await tab.post("deploy_stack", body | planned))[0] == 200, planned
             assert (await tab.post("deploy_stack", body | planned | {"name": "b"}))[0] == 403
             assert (await tab.open("stack_source", name="a"))["original"] == text

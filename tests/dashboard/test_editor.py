@@ -7,10 +7,12 @@ import pytest
 from swarmpy.core.container.images import replace_image
 from swarmpy.core.model.pod import all_containers
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.dashboard.actions import Actions
 from swarmpy.dashboard.auth import Session
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages import editor, variables
 from swarmpy.dashboard.permissions import Permissions
+from swarmpy.dashboard.seen import seen_stack
 from swarmpy.dashboard.views import Params, ViewContext
 from swarmpy.errors import (
     AlreadyExists,
@@ -23,7 +25,6 @@ from swarmpy.errors import (
 )
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import reported_to
 from tests.dashboard.tab import open_tab
 from tests.manager.team import team
 from tests.manager.tenants import tenants
@@ -62,11 +63,12 @@ async def source_of(client, name: str = "shop", **others) -> dict:
 
 
 async def plan(client, text: str, **params) -> dict:
-    return await editor.plan(client, Params({"name": "shop", "text": text, **params}))
+    return (await editor.plan(client, Params({"name": "shop", "text": text, **params}))).model()
 
 
-async def deploy(client, text: str, planned: dict) -> None:
-    await editor.deploy(client, Params({"name": "shop", "text": text, **planned}))
+async def deploy(client, text: str, planned: dict, **params) -> None:
+    values = {"name": "shop", "text": text, **planned["params"], **params}
+    await Actions().run("deploy_stack", client, Params(values))
 
 
 async def test_apply_deploys_a_stored_variable_with_the_image_that_runs(tmp_path) -> None:
@@ -103,6 +105,7 @@ async def test_an_edit_keeps_the_content_of_secrets_and_configs(tmp_path) -> Non
         found = await source_of(swarm.admin)
         assert found == {
             "text": SHOP,
+            "seen": seen_stack(swarm.store.view.stacks.resolve("shop")),
             "exported": False,
             "missing": [],
             "follows": "",
@@ -140,7 +143,7 @@ async def test_project_files_are_exported_as_secrets_that_keep_their_content(tmp
         assert "canary" not in found["text"]
         assert (await plan(swarm.admin, found["text"]))["changes"] == []
         [error, _] = (await plan(swarm.admin, found["original"]))["errors"]
-        assert "swarmpy stack deploy" in error["message"]
+        assert "swarmpy stack deploy" in error["text"]
 
 
 async def test_a_file_that_depended_on_variables_is_exported_without_changes(tmp_path) -> None:
@@ -164,13 +167,13 @@ async def test_variables_are_substituted_and_set_a_secret_but_are_not_stored(
         for text, tag, word in (("TAG", "1", "canary"), ("TAG=8\nWORD='a $b'", "8", "a $b")):
             planned = await plan(swarm.admin, SHOP, variables=text)
             assert word not in json.dumps(planned)
-            await deploy(swarm.admin, SHOP, {**planned, "variables": text})
+            await deploy(swarm.admin, SHOP, planned, variables=text)
             [container] = swarm.service("shop_web").spec.task.containers
             assert container.image == f"web:{tag}"
             assert swarm.store.view.secrets.get(container.secrets[0].id).spec.data == word.encode()
         assert (await swarm.admin.stack("shop")).stack.source == SHOP
         [error] = (await plan(swarm.admin, SHOP, variables="A=1\nnot valid"))["errors"]
-        assert (error["line"], error["message"][:12]) == (0, "variables:2:")
+        assert (error["line"], error["text"][:12]) == (0, "variables:2:")
 
 
 async def test_a_stored_value_that_was_replaced_is_shown_only_on_request() -> None:
@@ -206,7 +209,7 @@ async def test_what_cannot_be_edited_is_refused() -> None:
             await plan(swarm.admin, "#" * (editor.TEXT_MAX_BYTES + 1))
         for index in ("", "0", "-1", "9" * 20):
             with pytest.raises(InvalidInput, match="index"):
-                await deploy(swarm.admin, "services: {a: {image: a}}", {"index": index})
+                await deploy(swarm.admin, "services: {a: {image: a}}", {"params": {"index": index}})
         [error] = (await plan(swarm.admin, "services:\n  a: [\n"))["errors"]
         assert error["line"] == 3
 
@@ -227,10 +230,10 @@ async def test_a_plan_hides_environment_values_until_they_are_requested() -> Non
 
 
 async def test_a_plan_reports_the_leaders_findings() -> None:
-    text, found = "services: {web: {image: web}}", []
+    text = "services: {web: {image: web}}"
     async with tenants() as swarm:
         await deploy(swarm.admin, text, await plan(swarm.admin, text))
         await swarm.admin.scale("shop_web", 2)
-        with reported_to(found.append):
-            await plan(swarm.admin, text)
-        assert "ScaleUndone" in {one.code for one in found}
+        planned = await plan(swarm.admin, text)
+        assert any("shop_web" in one["text"] for one in planned["warnings"])
+        assert planned["risks"] == []

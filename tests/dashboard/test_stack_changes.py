@@ -6,12 +6,14 @@ import json
 import pytest
 
 from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.core.model.events import format_utc_time
+from swarmpy.dashboard.actions import Actions
 from swarmpy.dashboard.auth import Session
 from swarmpy.dashboard.cache import WatchCache
-from swarmpy.dashboard.pages import ACTIONS, VIEWS
+from swarmpy.dashboard.pages import VIEWS
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, ViewContext
-from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict, WrongState
+from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from tests.access.test_dashboard import first_model
 from tests.dashboard.tab import labels
 from tests.gitops.team import URL, simulated
@@ -40,13 +42,29 @@ async def show(team, view, **params):
     return await first_model(VIEWS[view], ctx)
 
 
-async def take(team, model, label, **entered):
-    """Submit the dialog of one of a model's offers."""
-    [offer] = [one for one in model["offers"] if one["label"] == label]
+async def planned(team, offer, **entered):
+    """Return the plan in an offer's dialog, and a function that submits it."""
     fields = {field["name"]: field["initial"] for field in offer["fields"]}
     assert entered.keys() <= fields.keys()
-    params = Params({**offer["params"], **fields, **entered})
-    return await ACTIONS[offer["action"]](team.client(), params)
+    values = {**offer["params"], **fields, **entered}
+    plan = await Actions().plan(offer["action"], team.client(), Params(values))
+    params = Params(values | plan["params"])
+    return plan, lambda: Actions().run(offer["action"], team.client(), params)
+
+
+def offer_of(model, label):
+    [offer] = [one for one in model["offers"] if one["label"] == label]
+    return offer
+
+
+async def take(team, model, label, **entered):
+    """Submit the dialog of one of a model's offers, and accept its risks."""
+    _, submit = await planned(team, offer_of(model, label), **entered)
+    return await submit()
+
+
+def texts(messages):
+    return [one["text"] for one in messages]
 
 
 @simulated()
@@ -113,28 +131,51 @@ async def upgrade_after_backup(team):
     return point
 
 
+async def restore_offer(team, point):
+    [offer] = (await show(team, "stack"))["backup"]["restore_offers"]
+    offer["params"]["point"] = point.id
+    return offer
+
+
 @simulated()
 async def test_a_restore_shows_its_plan_and_needs_the_name_of_the_stack(team):
     point = await upgrade_after_backup(team)
-    plan = await show(team, "restore_plan", point=point.id)
-    assert (plan["at_ms"], plan["volumes"], plan["revision"]) == (point.at_ms, ["shop_data"], 1)
+    offer = await restore_offer(team, point)
+    plan, submit = await planned(team, offer, repeated="yes")
+    assert f"shop_data since {format_utc_time(point.at_ms)}" in texts(plan["warnings"])[0]
+    assert (plan["risks"], plan["notes"]) == ([], ["The stack returns to revision 1."])
     assert [change["name"] for change in plan["changes"]] == ["shop_web"]
     with pytest.raises(InvalidInput):
-        await take(team, plan, "Restore", repeated="yes")
+        await submit()
     assert (await show(team, "stack"))["restore"] is None
 
     team.cluster.world.repositories["/backups"].transfer_s = 5
-    await take(team, plan, "Restore", repeated="shop")
+    _, submit = await planned(team, offer, repeated="shop")
+    await submit()
     await take(team, (await show(team, "stack"))["restore"], "Cancel the restore")
     await team.sleep(60)
     assert (await show(team, "stack"))["restore"]["status"].tone == "warn"
     assert team.images() == ["web:2"]
 
-    await take(team, plan, "Restore", repeated="shop")
+    await submit()
     await team.sleep(60)
     assert team.images() == ["web:1"]
     undo = (await show(team, "restore_points"))["rows"][0]
     assert undo["id"] in (await show(team, "stack"))["restore"]["status"].reason
+
+
+@simulated()
+async def test_an_old_restore_plan_reverts_no_later_deployment(team):
+    offer = await restore_offer(team, await upgrade_after_backup(team))
+    _, submit = await planned(team, offer, repeated="shop")
+    await deploy(team, "shop", SHOP % 3)
+    with pytest.raises(StateConflict, match="out of date"):
+        await submit()
+    await team.sleep(60)
+    assert team.images() == ["web:3"]
+    plan, _ = await planned(team, offer, repeated="shop")
+    [risk] = texts(plan["risks"])
+    assert "deployed revision 3 of shop, which changed shop_web" in risk
 
 
 @pytest.mark.long
@@ -142,19 +183,17 @@ async def test_a_restore_shows_its_plan_and_needs_the_name_of_the_stack(team):
 async def test_a_restore_accepts_only_the_obstacles_that_its_plan_has_shown(team):
     point = await upgrade_after_backup(team)
     text = SHOP % 2
-    plans = []
     for volume in ("media", "uploads"):
         text = text.replace('["', f'["{volume}:/{volume}", "')
         text = text.replace("volumes: {", f"volumes: {{{volume}: , ")
-        await deploy(team, "shop", text)
-        plans.append(await show(team, "restore_plan", point=point.id, data_only=True))
-    outdated, current = plans
-    assert len(current["obstacles"]) == 2
+    await deploy(team, "shop", text)
+    offer = await restore_offer(team, point)
+    plan, submit = await planned(team, offer, data_only=True, repeated="shop")
+    assert len(plan["risks"]) == 2
+    unseen = {**offer["params"], "data_only": True, "repeated": "shop"}
     with pytest.raises(StateConflict):
-        await take(team, outdated, "Restore", repeated="shop", allow_incomplete=True)
-    with pytest.raises(WrongState, match="uploads"):
-        await take(team, current, "Restore", repeated="shop")
-    await take(team, current, "Restore", repeated="shop", allow_incomplete=True)
+        await Actions().run("restore_stack", team.client(), Params(unseen))
+    await submit()
     await team.sleep(60)
     assert (await show(team, "stack"))["restore"]["status"].tone == "ok"
     assert team.images() == ["web:2"]

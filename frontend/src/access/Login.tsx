@@ -1,8 +1,8 @@
 // The login page and the logout button of the dashboard that the managers serve.
 import { LogOut } from "lucide";
 import { useEffect, useState } from "preact/hooks";
-import { toast } from "../components/Actions";
 import { ErrorNotice, Icon } from "../components/basics";
+import { toast } from "../components/Toasts";
 import { type ApiError, connect, connection, post, requireLogin, setCsrfToken } from "../live";
 import { useQuery, useRoute } from "../router";
 

@@ -1,14 +1,16 @@
-// Buttons for the actions that the server offers, their dialog, and result messages.
-import { X } from "lucide";
+// Buttons for the actions that the server offers, and their dialog.
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { keepFocusNear } from "../focus";
 import { capitalize } from "../format";
-import { type ApiError, type Live, type Params, useView } from "../live";
+import { type Params, useView } from "../live";
+import { fetchPlan, type Result, runPlan, usePlanning } from "../planning";
 import { href } from "../router";
 import { Store, useStore } from "../store";
-import { ErrorNotice, Icon, Notice, TONE_ICONS, type Tone } from "./basics";
+import { Notice } from "./basics";
 import { Command } from "./Command";
-import { type Field, FieldInput, initialValues, paramsOf } from "./fields";
-import { runAction } from "./Risks";
+import { type Field, FieldInput, initialValues, inputKey, isTyped, paramsOf } from "./fields";
+import { Plan } from "./Plan";
+import { report, toast } from "./Toasts";
 
 /** One result of `permitted` in swarmpy/dashboard/views.py. */
 export interface Offer {
@@ -22,69 +24,36 @@ export interface Offer {
   submit: string;
   next_page: string[];
 }
-export interface Result {
-  message: string;
-  /** The managers' warnings about the calls that the action made. */
-  call_warnings: string[];
-  commands?: [description: string, command: string][];
-}
 
-const TOAST_MS = 6000;
-const toasts = new Store<{ id: number; tone: Tone; text: string }[]>([]);
-const dismiss = (id: number) => toasts.set(toasts.value.filter((item) => item.id !== id));
-let lastToastId = 0;
+/** The dialog belongs to no row, so it keeps its input when the page changes behind it. */
+const openOffer = new Store<Offer | undefined>(undefined);
+addEventListener("hashchange", () => openOffer.set(undefined));
 
-/** Shows a message. An error or a warning stays until it is dismissed. */
-export function toast(text: string, tone: Tone = "ok") {
-  const id = ++lastToastId;
-  toasts.set([...toasts.value.slice(-3), { id, tone, text: capitalize(text) }]);
-  if (tone === "ok") setTimeout(() => dismiss(id), TOAST_MS);
-}
-
-export function Toasts() {
-  return (
-    <div class="toasts" role="status">
-      {useStore(toasts).map(({ id, tone, text }) => (
-        <div key={id} class={`toast ${tone}`}>
-          <Icon of={TONE_ICONS[tone]} />
-          <span>{text}</span>
-          <button type="button" class="ghost" aria-label="Dismiss" onClick={() => dismiss(id)}>
-            <Icon of={X} />
-          </button>
-        </div>
-      ))}
-    </div>
-  );
-}
-
-export function report({ message, call_warnings }: Result) {
-  for (const warning of call_warnings) toast(warning, "warn");
-  toast(message);
-}
-
-const actionCount = new Store(0);
-/** Counts the completed actions. As a parameter, it reloads a view whose data cannot be watched. */
-export const useActionCount = () => useStore(actionCount);
-
-async function take(offer: Offer, entered: Params = {}): Promise<Live<Result>> {
-  const result = await runAction<Result>(offer.action, { ...offer.params, ...entered });
-  if (!result.data) return result;
-  actionCount.set(actionCount.value + 1);
-  if (!result.data.commands) report(result.data);
+function finish(offer: Offer, result: Result) {
+  report(result);
   if (offer.next_page.length) location.hash = href(offer.next_page);
-  return result;
+}
+
+/** Runs an action that asks nothing. Only a risk opens its dialog. */
+async function runAtOnce(offer: Offer) {
+  const planned = await fetchPlan(offer.action, offer.params);
+  if (planned.data?.risks.length) return openOffer.set(offer);
+  for (const { text } of planned.data?.warnings ?? []) toast(text, "warn");
+  const ran = planned.data && (await runPlan(offer.action, offer.params, planned.data));
+  const error = planned.error ?? ran?.error;
+  if (error) toast([error.message, error.remedy].filter(Boolean).join(": "), "bad");
+  if (ran?.data) finish(offer, ran.data);
 }
 
 export function Actions({ offers, primary }: { offers: Offer[]; primary?: boolean }) {
-  const [asking, setAsking] = useState<Offer>();
   const [busy, setBusy] = useState(false);
-  async function start(offer: Offer) {
-    if (offer.confirm || offer.fields.length) return setAsking(offer);
+  async function start(offer: Offer, button: HTMLElement) {
+    keepFocusNear(button);
+    if (offer.confirm || offer.fields.length) return openOffer.set(offer);
     if (busy) return;
     setBusy(true);
-    const { error } = await take(offer);
+    await runAtOnce(offer);
     setBusy(false);
-    if (error) toast([error.message, error.remedy].filter(Boolean).join(": "), "bad");
   }
   return (
     <div class="actions">
@@ -93,12 +62,11 @@ export function Actions({ offers, primary }: { offers: Offer[]; primary?: boolea
           key={offer.label}
           type="button"
           class={primary ? "primary" : undefined}
-          onClick={() => start(offer)}
+          onClick={(event) => start(offer, event.currentTarget)}
         >
           {offer.label}
         </button>
       ))}
-      {asking && <Dialog offer={asking} onClose={() => setAsking(undefined)} />}
     </div>
   );
 }
@@ -109,30 +77,40 @@ export function NewObject({ view, primary = true }: { view: string; primary?: bo
   return <Actions offers={offers} primary={primary} />;
 }
 
-function Dialog({ offer, onClose }: { offer: Offer; onClose: () => void }) {
+export function ActionDialog() {
+  const offer = useStore(openOffer);
+  // The next user of this tab must not find the dialog of one whose session has ended.
+  useLayoutEffect(() => () => openOffer.set(undefined), []);
+  return offer ? <Dialog key={offer} offer={offer} /> : null;
+}
+
+function Dialog({ offer }: { offer: Offer }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const titleId = useId();
   const [values, setValues] = useState(() => initialValues(offer.fields));
-  const [error, setError] = useState<ApiError>();
   const [result, setResult] = useState<Result>();
-  const [busy, setBusy] = useState(false);
+  const planning = usePlanning({
+    action: offer.action,
+    input: inputKey(offer.fields, values),
+    params: async () => ({
+      ...offer.params,
+      ...(await paramsOf(offer.fields, values, offer.subject)),
+    }),
+    // A text is incomplete or secret while it is being typed, so it is planned on submission.
+    isEager: !offer.fields.some(isTyped),
+  });
   const close = () => dialog.current?.close();
   useLayoutEffect(() => dialog.current?.showModal(), []);
   useLayoutEffect(() => {
     if (result) dialog.current?.querySelector("button")?.focus();
   }, [result]);
-  async function submit(event: Event) {
-    event.preventDefault();
-    if (busy) return;
-    setBusy(true);
-    const { data, error }: Live<Result> = await paramsOf(offer.fields, values).then(
-      (entered) => take(offer, entered),
-      ({ message }) => ({ error: { kind: "InvalidInput", message, remedy: "" } }),
-    );
-    setBusy(false);
-    setError(error);
-    if (data?.commands) setResult(data);
-    else if (data) close();
+  function onDone(done: Result) {
+    if (done.commands) return setResult(done);
+    close();
+    finish(offer, done);
+  }
+  function onClose() {
+    if (openOffer.value === offer) openOffer.set(undefined);
   }
   const groups = new Set(offer.fields.map((field) => field.group).filter(Boolean));
   const inputsOf = (group: string) =>
@@ -147,13 +125,27 @@ function Dialog({ offer, onClose }: { offer: Offer; onClose: () => void }) {
           onChange={(value) => setValues((old) => ({ ...old, [field.name]: value }))}
         />
       ));
-  const isWide = result || offer.fields.some((field) => field.kind === "content");
+  const isWide =
+    result ||
+    planning.lastPlan?.changes.length ||
+    offer.fields.some((field) => field.kind === "content");
+  const cancel = (
+    <button type="button" onClick={close}>
+      Cancel
+    </button>
+  );
   return (
     <dialog ref={dialog} class={isWide ? "wide" : ""} onClose={onClose} aria-labelledby={titleId}>
       {result ? (
         <Commands result={result} titleId={titleId} onDone={close} />
       ) : (
-        <form class="column" onSubmit={submit}>
+        <Plan
+          planning={planning}
+          label={offer.submit}
+          danger={offer.danger}
+          controls={cancel}
+          onDone={onDone}
+        >
           <h2 id={titleId}>{offer.subject ? `${offer.label} ${offer.subject}?` : offer.label}</h2>
           {offer.confirm && <p>{offer.confirm}</p>}
           {inputsOf("")}
@@ -163,16 +155,7 @@ function Dialog({ offer, onClose }: { offer: Offer; onClose: () => void }) {
               <div class="column">{inputsOf(group)}</div>
             </details>
           ))}
-          {error && <ErrorNotice error={error} />}
-          <div class="actions end">
-            <button type="button" onClick={close}>
-              Cancel
-            </button>
-            <button type="submit" class={offer.danger ? "danger" : "primary"} aria-busy={busy}>
-              {offer.submit}
-            </button>
-          </div>
-        </form>
+        </Plan>
       )}
     </dialog>
   );
@@ -181,7 +164,7 @@ function Dialog({ offer, onClose }: { offer: Offer; onClose: () => void }) {
 function Commands(props: { result: Result; titleId: string; onDone: () => void }) {
   const { message, call_warnings, commands = [] } = props.result;
   return (
-    <div class="column">
+    <div class="plan-body">
       <h2 id={props.titleId}>{message}</h2>
       {call_warnings.map((warning) => (
         <Notice key={warning} tone="warn" title={capitalize(warning)} />

@@ -1,6 +1,5 @@
 // The restore points of a stack.
 import { capitalize } from "../format";
-import { href } from "../router";
 import { Actions, type Offer } from "./Actions";
 import { Notice, Time } from "./basics";
 import { type Column, PagedTable } from "./Table";
@@ -12,7 +11,8 @@ export interface BackupSummary {
   /** The point that the last restore has saved. It also reloads the list. */
   undo_id: string;
   error: string;
-  can_restore: boolean;
+  /** The offer to restore a point, if the user may. It lacks the point. */
+  restore_offers: Offer[];
   offers: Offer[];
 }
 
@@ -33,14 +33,12 @@ const COLUMNS: Column<RestorePoint>[] = [
 ];
 
 export function RestorePoints(summary: BackupSummary) {
-  const { name, last_id, undo_id, error, offers } = summary;
+  const { name, last_id, undo_id, error, offers, restore_offers } = summary;
+  const offersFor = (point: string) =>
+    restore_offers.map((offer) => ({ ...offer, params: { ...offer.params, point } }));
   const restore: Column<RestorePoint> = {
     title: "Actions",
-    cell: (row) => (
-      <a class="button" href={href(["stacks", name, "restore", row.id])}>
-        Restore…
-      </a>
-    ),
+    cell: (row) => <Actions offers={offersFor(row.id)} />,
   };
   return (
     <>
@@ -53,7 +51,7 @@ export function RestorePoints(summary: BackupSummary) {
         label="Restore points"
         view="restore_points"
         params={{ name, last_id, undo_id }}
-        columns={summary.can_restore ? [...COLUMNS, restore] : COLUMNS}
+        columns={restore_offers.length ? [...COLUMNS, restore] : COLUMNS}
         filters={<Actions offers={offers} />}
       />
     </>

@@ -1,24 +1,38 @@
 // The names of the variables that a stack stores.
 import { useView } from "../live";
+import { useActionCount } from "../planning";
 import { actionsColumn } from "../resources/cells";
-import { Actions, type Offer, useActionCount } from "./Actions";
-import { Card, Loaded } from "./basics";
+import { Actions, type Offer } from "./Actions";
+import { Badge, Card, Loaded } from "./basics";
 import { type Column, Table } from "./Table";
+
+const UNAPPLIED = { changed: "not applied yet", removed: "removed, not applied yet" };
 
 interface Variable {
   /** Its name. */
   id: string;
-  readable: boolean;
+  readable?: boolean;
+  /** How it differs from the value that runs, or "". */
+  unapplied: "" | keyof typeof UNAPPLIED;
   offers: Offer[];
 }
 
+function usedBy({ readable, unapplied }: Variable) {
+  if (unapplied === "removed") return "The tasks that run now";
+  return readable ? "All deployments" : "Commits only";
+}
+
 const COLUMNS: Column<Variable>[] = [
-  { title: "Name", cell: (row) => <code class="wrap">{row.id}</code> },
   {
-    title: "Used by",
-    cell: (row) => (row.readable ? "All deployments" : "Commits only"),
-    optional: true,
+    title: "Name",
+    cell: (row) => (
+      <div class="row">
+        <code class="wrap">{row.id}</code>
+        {row.unapplied && <Badge tone="warn">{UNAPPLIED[row.unapplied]}</Badge>}
+      </div>
+    ),
   },
+  { title: "Used by", cell: usedBy, optional: true },
 ];
 
 export function StoredVariables({ name }: { name: string }) {

@@ -24,12 +24,26 @@ export const initialValues = (fields: Field[]): Values =>
     fields.map(({ name, kind, initial }) => [name, kind === "checkbox" ? false : String(initial)]),
   );
 
-/** Throws an Error if a file is too large or cannot be read. */
-export async function paramsOf(fields: Field[], values: Values): Promise<Params> {
+export const isTyped = ({ kind }: Field) => ["text", "password", "content"].includes(kind);
+
+/** Returns a text that changes with each value on which a plan depends. */
+export function inputKey(fields: Field[], values: Values): string {
+  const planned = fields.filter(({ kind }) => kind !== "repeat").map(({ name }) => values[name]);
+  return JSON.stringify(
+    planned.map((value) => (value instanceof File ? [value.name, value.lastModified] : value)),
+  );
+}
+
+/**
+ * Throws an Error if a file is too large or cannot be read.
+ * A `repeat` field counts as filled in: a plan does not need it, and the form requires it.
+ */
+export async function paramsOf(fields: Field[], values: Values, subject: string): Promise<Params> {
   const params: Params = {};
   for (const { name, kind } of fields) {
     const value = values[name] ?? "";
     if (kind === "content") params[name] = await base64(new Blob([value as string | File]));
+    else if (kind === "repeat") params[name] = subject;
     else if (kind === "number") params[name] = Number(value);
     else params[name] = kind === "text" ? String(value).trim() : value;
   }

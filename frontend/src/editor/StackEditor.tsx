@@ -1,28 +1,21 @@
-// Edits a stack's Compose file: located errors, then the plan, then a deploy against its index.
+// Edits a stack's Compose file: located errors, then the plan, then a deployment of that plan.
 import type { RefObject } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import { type Result, report } from "../components/Actions";
-import {
-  Card,
-  Empty,
-  ErrorNotice,
-  Icon,
-  Notice,
-  ObjectPage,
-  Page,
-  TONE_ICONS,
-  type Tone,
-} from "../components/basics";
-import { ObjectDiff, type PlannedChange } from "../components/History";
-import { runAction } from "../components/Risks";
-import { capitalize, plural } from "../format";
-import { type ApiError, useFirstMessage, useView } from "../live";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Card, Empty, ErrorNotice, Notice, ObjectPage, Page } from "../components/basics";
+import { Messages, Plan } from "../components/Plan";
+import { report } from "../components/Toasts";
+import { keepFocusNear } from "../focus";
+import { plural } from "../format";
+import { useFirstMessage, useView } from "../live";
+import { type Message, type PlanModel, type Planning, type Result, usePlanning } from "../planning";
 import { href, useRoute } from "../router";
 import type { CodeEditor, Marks } from "./codemirror";
+import { type Draft, useDraft } from "./drafts";
 import { variablesIn } from "./variables";
 
 interface Source {
   text: string;
+  seen: Draft["seen"];
   exported: boolean;
   missing: string[];
   /** The stored file, if `text` is an export because the file alone does not suffice. */
@@ -41,29 +34,9 @@ interface Names {
   /** The entered name if it is taken, or else "". */
   taken: string;
 }
-interface Located {
-  line: number;
-  column: number;
-  message: string;
-}
-interface Forecast {
-  started: number;
-  replaced: number;
-  stopped: number;
-  nodes: [string, number][];
-  pending: string;
-  ports?: string[];
-}
-interface Plan {
-  errors: Located[];
-  warnings?: Located[];
-  call_warnings: string[];
-  index?: string;
-  digests?: Record<string, string>;
-  changes?: PlannedChange[];
-  forecasts?: Record<string, Forecast>;
-}
 
+const NO_PLAN = "Choose Plan or press Ctrl+Enter to see what a deployment would change.";
+const NO_CHANGES = "No changes. The stack already matches this file.";
 const EXAMPLE = `services:
   web:
     image: nginx:1.27
@@ -72,14 +45,8 @@ const EXAMPLE = `services:
       replicas: 2
 `;
 
-/** Edits that were not deployed, by stack, with the text that they started from. */
-const drafts = new Map<string, { base: string; text: string; variables: string }>();
-addEventListener("beforeunload", (event) => {
-  if (drafts.size) event.preventDefault();
-});
-
 export function NewStack() {
-  return <Editor source={{ text: EXAMPLE, exported: false, missing: [] }} stack="" />;
+  return <Editor source={{ text: EXAMPLE, seen: {}, exported: false, missing: [] }} stack="" />;
 }
 
 export function EditStack({ name }: { name: string }) {
@@ -93,71 +60,47 @@ export function EditStack({ name }: { name: string }) {
 }
 
 function Editor({ source, stack }: { source: Source; stack: string }) {
-  const stored = drafts.get(stack);
-  const draft = stored?.base === source.text ? stored : undefined;
   const { query } = useRoute();
-  const [entered, setName] = useState(stack || (query.get("name") ?? ""));
-  const names = useView<Names>(stack ? null : "new_stack", { name: entered }).data;
+  const given = stack || (query.get("name") ?? "");
+  const initial = { name: given, text: source.text, variables: "", seen: source.seen };
+  const id = `${stack ? "edit" : "new"} ${given}`;
+  const { draft, isResumed, change, discard, forget } = useDraft(id, initial);
+  const { text, variables } = draft;
+  const names = useView<Names>(stack ? null : "new_stack", { name: draft.name }).data;
   const choices = names && !names.any_name ? names.namespaces : undefined;
-  const name = choices && !choices.includes(entered) ? (choices[0] ?? "") : entered;
+  const name = choices && !choices.includes(draft.name) ? (choices[0] ?? "") : draft.name;
   const isTaken = Boolean(name) && names?.taken === name;
-  const [text, setText] = useState(draft?.text ?? source.text);
-  const [variables, setVariables] = useState(draft?.variables ?? "");
-  const input = { name, text, variables, new: !stack };
-  const [planned, setPlanned] = useState<{ input: typeof input; plan: Plan }>();
-  const [error, setError] = useState<ApiError>();
-  const [busy, setBusy] = useState(false);
+  const [reason, setReason] = useState("");
+  const input = { ...draft, name, new: !stack };
+  const planning = usePlanning({
+    action: "deploy_stack",
+    input: JSON.stringify(input),
+    params: async () => ({ ...input, reason }),
+  });
+  const { plan, lastPlan, busy } = planning;
   const form = useRef<HTMLFormElement>(null);
   const editor = useRef<CodeEditor>(null);
-  const plan = planned?.plan;
-  const isCurrent = JSON.stringify(planned?.input) === JSON.stringify(input);
-  useEffect(() => {
-    if (text === source.text && !variables) drafts.delete(stack);
-    else drafts.set(stack, { base: source.text, text, variables });
-  }, [stack, source.text, text, variables]);
-  useEffect(() => editor.current?.mark(marksOf(isCurrent ? plan : undefined)), [plan, isCurrent]);
+  useEffect(() => editor.current?.mark(marksOf(plan)), [plan]);
 
-  async function run<T>(action: string, params: object): Promise<T | undefined> {
-    if (busy) return;
-    setBusy(true);
-    const result = await runAction<T>(action, { ...input, ...params });
-    setBusy(false);
-    setError(result.error);
-    if (result.error) setPlanned(undefined);
-    return result.data;
-  }
-  async function makePlan(event: Event) {
+  function makePlan(event: Event) {
     event.preventDefault();
-    if (isTaken) return;
-    const result = await run<Plan>("plan_stack", {});
-    if (result) setPlanned({ input, plan: result });
-    requestAnimationFrame(() =>
-      document.querySelector(".plan")?.scrollIntoView({ block: "nearest" }),
-    );
+    if (!isTaken) planning.makePlan();
   }
-  async function deploy(reason: string) {
-    const params = { index: plan?.index, digests: plan?.digests, reason };
-    const result = await run<Result>("deploy_stack", params);
-    if (!result) return;
-    drafts.delete(stack);
-    const unseen = result.call_warnings.filter((item) => !plan?.call_warnings.includes(item));
-    report({ ...result, call_warnings: unseen });
+  function onDeployed(result: Result) {
+    forget();
+    report(result);
     location.hash = href(["stacks", name]);
   }
-  const jumpTo = ({ line, column }: Located) => editor.current?.select(line, column);
-  const warnings = [
-    ...(plan?.warnings ?? []),
-    ...(plan?.call_warnings ?? []).map((item) => ({
-      line: 0,
-      column: 0,
-      message: capitalize(item),
-    })),
-  ];
+  function discardDraft(button: HTMLElement) {
+    keepFocusNear(button);
+    editor.current?.setText(source.text);
+    discard();
+  }
 
   const crumbs: [string, string][] = [["Stacks", "#/stacks"]];
   if (stack) crumbs.push([stack, href(["stacks", stack])]);
   const { original } = source;
-  if (choices?.length === 0 && !planned) {
+  if (choices?.length === 0 && !lastPlan) {
     return (
       <Page title="New stack" crumbs={crumbs}>
         <Empty>
@@ -168,6 +111,18 @@ function Editor({ source, stack }: { source: Source; stack: string }) {
   }
   return (
     <Page title={stack ? `Edit ${stack}` : "New stack"} crumbs={crumbs}>
+      {isResumed && (
+        <Notice tone="info" title="This is your draft, which is not deployed">
+          <div class="spread">
+            {JSON.stringify(draft.seen) === JSON.stringify(source.seen)
+              ? "It is kept until you reload or close this tab."
+              : "The stack has changed since you began it. The plan says who changed what."}
+            <button type="button" onClick={(event) => discardDraft(event.currentTarget)}>
+              Discard the draft
+            </button>
+          </div>
+        </Notice>
+      )}
       {source.follows && (
         <Notice tone="warn" title="This stack follows Git">
           <p class="wrap">
@@ -214,52 +169,94 @@ function Editor({ source, stack }: { source: Source; stack: string }) {
           {stack ? (
             <h2>Compose file</h2>
           ) : (
-            <NameField name={name} choices={choices} isTaken={isTaken} onChange={setName} />
+            <NameField
+              name={name}
+              choices={choices}
+              isTaken={isTaken}
+              onChange={(name) => change({ name })}
+            />
           )}
-          <button
-            type="submit"
-            class={isCurrent ? "" : "primary"}
-            disabled={isTaken}
-            aria-busy={busy}
-          >
+          <button type="submit" class={plan ? "" : "primary"} disabled={isTaken} aria-busy={busy}>
             Plan
           </button>
         </div>
         <Code
           editor={editor}
           initial={text}
-          onChange={setText}
+          onChange={(text) => change({ text })}
           onSubmit={() => form.current?.requestSubmit()}
         />
         <Variables
           used={variablesIn(text)}
           stored={source.stored ?? []}
           value={variables}
-          onChange={setVariables}
+          onChange={(variables) => change({ variables })}
         />
       </form>
-      <div class="column plan" aria-live="polite">
-        {error && <ErrorNotice error={error} />}
-        {plan && <Messages tone="bad" noun="error" items={plan.errors} onJump={jumpTo} />}
-        <Messages tone="warn" noun="warning" items={warnings} onJump={jumpTo} />
-        {!plan?.errors.length && (
-          <Card title="Plan" flush>
-            {plan && isCurrent ? (
-              <PlanDetails plan={plan} busy={busy} onDeploy={deploy} />
-            ) : (
-              <Empty>Choose Plan or press Ctrl+Enter to see what a deploy would change.</Empty>
-            )}
-          </Card>
-        )}
-      </div>
+      <Outcome
+        planning={planning}
+        reason={reason}
+        onReason={setReason}
+        onDone={onDeployed}
+        onJump={({ line, column }) => editor.current?.select(line, column)}
+      />
     </Page>
   );
 }
 
-function marksOf(plan?: Plan): Marks {
+/** The errors of the text, or its plan. It scrolls into view when either arrives. */
+function Outcome(props: {
+  planning: Planning;
+  reason: string;
+  onReason: (reason: string) => void;
+  onDone: (result: Result) => void;
+  onJump: (message: Message) => void;
+}) {
+  const { plan, lastPlan, error } = props.planning;
+  const element = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    if (lastPlan || error) element.current?.scrollIntoView({ block: "nearest" });
+  }, [lastPlan, error]);
+  // The errors stay while the user corrects them.
+  const errors = lastPlan?.errors ?? [];
+  const reason = (
+    <input
+      aria-label="Reason"
+      placeholder="Reason, for the history (optional)"
+      value={props.reason}
+      onInput={(event) => props.onReason(event.currentTarget.value)}
+    />
+  );
+  return (
+    <div ref={element} aria-live="polite">
+      <Card title={errors.length ? plural(errors.length, "error") : "Plan"} flush>
+        {plan?.changes.length ? (
+          <Plan
+            planning={props.planning}
+            label="Deploy"
+            danger={plan.changes.some(({ action }) => action === "removed")}
+            controls={reason}
+            onDone={props.onDone}
+            onJump={props.onJump}
+          />
+        ) : (
+          <div class="plan-body">
+            {error && <ErrorNotice error={error} />}
+            <Messages tone="bad" items={errors} onJump={props.onJump} />
+            <Messages tone="warn" items={plan?.warnings ?? []} onJump={props.onJump} />
+            {!errors.length && <Empty>{plan ? NO_CHANGES : NO_PLAN}</Empty>}
+          </div>
+        )}
+      </Card>
+    </div>
+  );
+}
+
+function marksOf(plan?: PlanModel): Marks {
   const marks: Marks = new Map();
-  for (const { line } of plan?.warnings ?? []) marks.set(line, "warn");
-  for (const { line } of plan?.errors ?? []) marks.set(line, "bad");
+  if (!plan) return marks;
+  for (const { line } of plan.warnings) marks.set(line, "warn");
+  for (const { line } of [...plan.risks, ...plan.errors]) marks.set(line, "bad");
   marks.delete(0);
   return marks;
 }
@@ -368,101 +365,5 @@ function Variables(props: {
         Values that you write here, as in a .env file, apply to this deploy only.
       </p>
     </div>
-  );
-}
-
-function Messages(props: {
-  tone: Tone;
-  noun: string;
-  items: Located[];
-  onJump: (item: Located) => void;
-}) {
-  if (!props.items.length) return null;
-  return (
-    <Card title={plural(props.items.length, props.noun)} flush>
-      <ul class="list messages">
-        {props.items.map((item) => (
-          <li key={`${item.line}:${item.message}`} class={props.tone}>
-            <Icon of={TONE_ICONS[props.tone]} />
-            <span class="wrap">{item.message}</span>
-            {item.line > 0 && (
-              <button type="button" onClick={() => props.onJump(item)}>
-                Line {item.line}
-              </button>
-            )}
-          </li>
-        ))}
-      </ul>
-    </Card>
-  );
-}
-
-function describeForecast({ started, replaced, stopped, nodes }: Forecast): string {
-  const effects = Object.entries({ starts: started, replaces: replaced, stops: stopped })
-    .filter(([, number]) => number)
-    .map(([verb, number]) => `${verb} ${plural(number, "task")}`);
-  const places = nodes.map(([node, number]) => `${number} on ${node}`).join(", ");
-  return effects.length ? `This ${effects.join(" and ")}${places && `: ${places}`}.` : "";
-}
-
-function PlanDetails(props: { plan: Plan; busy: boolean; onDeploy: (reason: string) => void }) {
-  const { changes = [], forecasts = {} } = props.plan;
-  const [reason, setReason] = useState("");
-  const [confirmed, setConfirmed] = useState(false);
-  const removed = changes.filter((change) => change.action === "removed").length;
-  if (!changes.length) return <Empty>No changes. The stack already matches this file.</Empty>;
-  return (
-    <>
-      <ul class="list history">
-        {changes.map((change) => {
-          const { kind, name } = change;
-          const forecast = kind === "service" ? forecasts[name] : undefined;
-          return (
-            <li key={`${kind} ${name}`}>
-              <ObjectDiff change={change} />
-              {forecast && <p class="muted">{describeForecast(forecast)}</p>}
-              {forecast?.ports?.map((note) => (
-                <p key={note} class="muted">
-                  {note}
-                </p>
-              ))}
-              {forecast?.pending && (
-                <Notice tone="warn" title="Some tasks would stay pending">
-                  {forecast.pending}
-                </Notice>
-              )}
-            </li>
-          );
-        })}
-      </ul>
-      <form
-        class="deploy"
-        onSubmit={(event) => {
-          event.preventDefault();
-          props.onDeploy(reason);
-        }}
-      >
-        {removed > 0 && (
-          <label class="check">
-            <input
-              type="checkbox"
-              required
-              checked={confirmed}
-              onChange={() => setConfirmed(!confirmed)}
-            />
-            Remove {plural(removed, "object")} from the stack
-          </label>
-        )}
-        <input
-          aria-label="Reason"
-          placeholder="Reason, for the history (optional)"
-          value={reason}
-          onInput={(event) => setReason(event.currentTarget.value)}
-        />
-        <button type="submit" class={removed ? "danger" : "primary"} aria-busy={props.busy}>
-          Deploy
-        </button>
-      </form>
-    </>
   );
 }

@@ -15,7 +15,6 @@ import { StackLogs } from "../observe/Logs";
 import { NONE } from "../resources/cells";
 import { href, useRoute } from "../router";
 import { EventTable } from "./Events";
-import { RestoreStack } from "./Restore";
 import { ServiceTable } from "./Services";
 import type { Access, PageProps } from "./types";
 
@@ -112,7 +111,6 @@ export function Stacks() {
 
 export function StackPage({ id, path }: PageProps) {
   if (path[1] === "edit") return <EditStack name={id} />;
-  if (path[1] === "restore") return <RestoreStack name={id} point={path[2] ?? ""} />;
   return <Stack id={id} />;
 }
 

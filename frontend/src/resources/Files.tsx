@@ -1,11 +1,12 @@
 // Configs and secrets. The server never sends a secret's value.
 import { useState } from "preact/hooks";
-import { Actions, NewObject, type Offer, useActionCount } from "../components/Actions";
+import { Actions, NewObject, type Offer } from "../components/Actions";
 import { Card, Empty, Facts, Loaded, Notice, Page, SearchBox, Time } from "../components/basics";
 import { Pager, Table } from "../components/Table";
 import { bytes, count } from "../format";
 import { useView } from "../live";
 import type { PageProps } from "../pages/types";
+import { useActionCount } from "../planning";
 import { href, useQuery } from "../router";
 import {
   actionsColumn,

@@ -1,8 +1,9 @@
-import { Actions, NewObject, type Offer, useActionCount } from "../components/Actions";
+import { Actions, NewObject, type Offer } from "../components/Actions";
 import { Page, Time } from "../components/basics";
 import { type Status, StatusBadge } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { userName } from "../format";
+import { useActionCount } from "../planning";
 import { NONE, stackLink } from "./cells";
 
 interface Member {

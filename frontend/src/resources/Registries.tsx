@@ -1,7 +1,8 @@
-import { Actions, type Offer, useActionCount } from "../components/Actions";
+import { Actions, type Offer } from "../components/Actions";
 import { Card, Loaded, Page, Time } from "../components/basics";
 import { type Column, Table } from "../components/Table";
 import { useView } from "../live";
+import { useActionCount } from "../planning";
 import { actionsColumn } from "./cells";
 
 interface Login {

@@ -2,11 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 
+from swarmpy.client.api.calls import Calls
 from swarmpy.client.api.git_sources import GitSourceCalls
 from swarmpy.core.findings.catalogue import accepted_codes
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.stack_variables_pb2 import (
     ListStackVariablesRequest,
+    ListStackVariablesResponse,
     ReadStackVariablesRequest,
     StackVariable,
     UpdateStackVariablesRequest,
@@ -14,12 +16,16 @@ from swarmpy.pb.stack_variables_pb2 import (
 )
 
 
+async def list_variables(client: Calls, stack: str) -> ListStackVariablesResponse:
+    """Return a stack's variables with their version, and the removed ones that still run."""
+    request = ListStackVariablesRequest(stack=stack)
+    return await client.connection.read(lambda c: c.ListStackVariables, request)
+
+
 class StackVariableCalls(GitSourceCalls):
     async def stack_variables(self, stack: str) -> list[StackVariable]:
         """List the variables that a stack stores, without their values. Raises NotFound."""
-        request = ListStackVariablesRequest(stack=stack)
-        response = await self.connection.read(lambda c: c.ListStackVariables, request)
-        return list(response.variables)
+        return list((await list_variables(self, stack)).variables)
 
     async def read_stack_variables(self, stack: str) -> dict[str, str]:
         """Return a stack's stored values, except those that `follow_stack` has stored.

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
+from swarmpy.client.api.stack_variables import list_variables
 from swarmpy.client.deploy.deployment import Deployment
 from swarmpy.client.deploy.image_lookups import add_images
 from swarmpy.client.deploy.loaded_stacks import LoadedStackCalls
@@ -22,11 +23,27 @@ async def read_running_stack(client: LoadedStackCalls, stack: str) -> RunningSta
     stored = await client.read_stack_variables(stack)
     revisions = await client.stack_revisions(stack)
     running = await _running_revision(client, stack, revisions)
+    await _reject_kept_values(client, stack, running)
     workloads = {row.spec.name: row.spec for row in (await client.services(stack=stack)).services}
     if running.spec.cron_jobs:
         jobs = await client.cron_jobs(stack=stack)
         workloads |= {one.cron_job.spec.name: one.cron_job.spec.job for one in jobs}
     return RunningStack(running, revisions[-1].number, workloads, stored, labels)
+
+
+async def _reject_kept_values(client: LoadedStackCalls, stack: str, running: StackRevision) -> None:
+    """Raise WrongState if a removed variable would keep its value, because a checkout had set it.
+
+    The value that runs may be the stored one or the checkout's, and neither is known any more.
+    """
+    removed = (await list_variables(client, stack)).removed
+    if kept := sorted(set(removed).intersection(running.inputs.local_variables)):
+        raise WrongState(
+            f"cannot apply the variables of {stack}: {', '.join(kept)} is no longer stored, but "
+            "would keep the value that runs, because the last deployment had it from a shell or "
+            "an env file",
+            remedy="store it again, or deploy the whole stack with the value that it should have",
+        )
 
 
 async def plan_variables(

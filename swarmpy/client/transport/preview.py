@@ -1,6 +1,6 @@
 """Makes a dry run of any SDK call: its first write is not sent, but described by the leader."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
@@ -32,6 +32,16 @@ def findings_of(call: Callable[[], object]) -> list[Finding]:
     finally:
         _IS_PREVIEWING.reset(token)
     return []  # it had nothing to write
+
+
+async def awaited_findings_of(call: Awaitable[object]) -> list[Finding]:
+    """Like `findings_of`, for a call of the asynchronous client."""
+    with _IS_PREVIEWING.set(True):
+        try:
+            await call
+        except Previewed as previewed:
+            return previewed.findings
+    return []
 
 
 def is_previewing() -> bool:

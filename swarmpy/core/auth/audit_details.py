@@ -21,14 +21,10 @@ from swarmpy.pb.users_pb2 import AddUserRequest
 def details_of(request: Any) -> Iterator[str]:
     """Yield short phrases, such as "rollback to revision 2". The accepted risks come last."""
     match request:
-        case DeployStackRequest() | RollbackServiceRequest() if request.revision:
-            yield f"rollback to revision {request.revision}"
-        case RollbackServiceRequest():
-            yield "rollback to the previous version"
-        case DeployStackRequest(applies_variables=True):
-            yield "apply the stored variables"
         case DeployStackRequest():
-            yield from (f"only service {name}" for name in request.services)
+            yield from _deployment(request)
+        case RollbackServiceRequest():
+            yield _rollback(request.revision)
         case ScaleServiceRequest():
             yield f"scale to {request.replicas}"
         case UpdateStackVariablesRequest():
@@ -43,6 +39,18 @@ def details_of(request: Any) -> Iterator[str]:
         case AddUserRequest() if request.role:
             yield f"role {request.role}"
     yield from (f"accept {item}" for item in getattr(request, "accept", ()))
+
+
+def _deployment(request: DeployStackRequest) -> Iterator[str]:
+    if request.revision:
+        yield _rollback(request.revision)
+    if request.applies_variables:
+        yield "apply the stored variables"
+    yield from (f"only service {name}" for name in request.services)
+
+
+def _rollback(revision: int) -> str:
+    return f"rollback to revision {revision}" if revision else "rollback to the previous version"
 
 
 def _restore(request: RestoreStackRequest) -> Iterator[str]:

@@ -300,14 +300,22 @@ class Replicas:
         return next(filter(None, (restart_hint(self.service, task) for task in self.tasks)), "")
 
     @property
+    def rolls_back_with_stack(self) -> bool:
+        """Whether a rollback of its stack undoes the current version, and not one of its own."""
+        service = self.service
+        is_released = phase(service).is_retiring or service.released_version == service.spec_version
+        return is_released and bool(self._stack_name)
+
+    @property
     def rollback_command(self) -> str:
         """The command that undoes the current version, with the rest of its release."""
-        service, stack = self.service, next((task.stack_name for task in self.all_tasks), "")
-        if stack and (
-            phase(service).is_retiring or service.released_version == service.spec_version
-        ):
-            return f"swarmpy stack rollback {stack}"
-        return f"swarmpy service rollback {service.spec.name}"
+        if self.rolls_back_with_stack:
+            return f"swarmpy stack rollback {self._stack_name}"
+        return f"swarmpy service rollback {self.service.spec.name}"
+
+    @property
+    def _stack_name(self) -> str:
+        return next((task.stack_name for task in self.all_tasks), "")
 
     def state_of(self, task: Task) -> ReplicaState:
         return replica_state(self.service, task, self.nodes.get(task.node_id))

@@ -8,6 +8,7 @@ from swarmpy.dashboard.pages import (
     containers,
     cron_jobs,
     editor,
+    failed_deployment,
     files,
     graphs,
     logs,
@@ -22,11 +23,13 @@ from swarmpy.dashboard.pages import (
     tasks,
     variables,
 )
+from swarmpy.dashboard.plans import Planner
 from swarmpy.dashboard.views import Action, Stream, View
 
 VIEWS: Mapping[str, View | Stream] = {
     **overview.VIEWS,
     **stacks.VIEWS,
+    **failed_deployment.VIEWS,
     **commits.VIEWS,
     **restore_points.VIEWS,
     **variables.VIEWS,
@@ -57,3 +60,14 @@ ACTIONS: Mapping[str, Action] = {
     **members.ACTIONS,
     **registries.ACTIONS,
 }
+PLANS: Mapping[str, Planner] = {
+    **stacks.PLANS,
+    **commits.PLANS,
+    **restore_points.PLANS,
+    **variables.PLANS,
+    **editor.PLANS,
+    **services.PLANS,
+    **files.PLANS,
+    **members.PLANS,
+}
+"""By action. The leader has no dry run for the other actions, and finds no risk in them."""

@@ -13,6 +13,8 @@ from swarmpy.core.stack.git_source import (
     state_name,
     title,
 )
+from swarmpy.dashboard.plans import Plan, previewed
+from swarmpy.dashboard.seen import seen_stack
 from swarmpy.dashboard.status import Status, Tone
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, permitted
 from swarmpy.errors import AlreadyExists
@@ -23,6 +25,7 @@ from swarmpy.pb.git_pb2 import (
     GitSecrets,
     GitSource,
 )
+from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.rpc.call_warnings import warn
 
 REFRESH_S = 2.0
@@ -68,15 +71,16 @@ FOLLOW_EFFECT = (
 )
 
 
-def follow_offer(stack: str) -> Offer:
+def follow_offer(stack: Stack) -> Offer:
     return Offer(
         "follow_repository",
         "Follow a repository",
-        {"name": stack},
-        needed_to_deploy(stack),
-        confirm=f"{FOLLOW_EFFECT} The repository's file replaces the one that {stack} runs.",
+        {"name": stack.name},
+        needed_to_deploy(stack.name),
+        confirm=f"{FOLLOW_EFFECT} The repository's file replaces the one that {stack.name} runs.",
         fields=REPOSITORY_FIELDS,
         submit="Follow",
+        seen=seen_stack(stack),
     )
 
 
@@ -153,7 +157,7 @@ async def _row(ctx: ViewContext, stack: str, commit: GitCommit) -> Json:
     is_held = commit.state == COMMIT_STATE_HELD
     action = "rebuild_stack" if commit.is_rebuild else "approve_commit"
     params = {"name": stack, "commit": commit.id}
-    effect = f"It is deployed despite this: {'; '.join(commit.risks)}."
+    effect = "It was held for the risks below, and is deployed once you accept them."
     offer = Offer(action, "Approve", params, needed_to_deploy(stack), effect, danger=True)
     findings = (sentence(one) for one in commit.findings if one not in commit.holds)
     return {
@@ -226,6 +230,16 @@ async def poll(client: Client, params: Params) -> Json:
     return _result(await client.follow_stack(params.reference("name")))
 
 
+async def plan_approval(client: Client, params: Params) -> Plan:
+    """Return the plan that the leader made when it held the parameter `commit`, if it is set."""
+    commit_id = params.text("commit", "")
+    for source in await client.git_sources(params.reference("name")):
+        for commit in reversed(all_commits(source)):
+            if commit.id == commit_id and commit.state == COMMIT_STATE_HELD:
+                return Plan(risks=list(commit.risks), notes=list(commit.plan))
+    return Plan()
+
+
 async def approve(client: Client, params: Params) -> Json:
     response = await client.follow_stack(
         params.reference("name"), approve=params.reference("commit")
@@ -259,3 +273,10 @@ ACTIONS = {
     "approve_commit": approve,
     "pause_git": pause,
 }
+PLANS = {
+    "create_git_stack": previewed(create),
+    "follow_repository": previewed(follow),
+    "rebuild_stack": plan_approval,
+    "approve_commit": plan_approval,
+}
+"""A poll needs none: the leader plans each commit, and holds one that has a risk."""

@@ -12,26 +12,34 @@ from typing import Any
 from swarmpy.client.client import Client
 from swarmpy.client.deploy.stored_inputs import listed_variables, stored_values
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.findings.policy import at_least
+from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.stack.consent import deployment_consent
 from swarmpy.dashboard.pages.commits import describe_source
-from swarmpy.dashboard.pages.services import planned_changes
 from swarmpy.dashboard.pages.stacks import deployable_namespaces, unused_stacks
+from swarmpy.dashboard.plans import Plan, plan_of_deployment
+from swarmpy.dashboard.seen import describe_service_revision, seen_stack
 from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext
-from swarmpy.errors import AlreadyExists, InvalidInput, InvalidManifest, NotFound, WrongState
+from swarmpy.errors import (
+    AlreadyExists,
+    InvalidInput,
+    InvalidManifest,
+    NotFound,
+    StateConflict,
+    WrongState,
+)
 from swarmpy.manifest.export.stack import dump_compose, export_stack_document
-from swarmpy.manifest.load import TEXT_NAME, LoadedStack, load_stack_text
+from swarmpy.manifest.load import LoadedStack, load_stack_text
 from swarmpy.manifest.traefik.routers import deployed_labels
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_WARNING
-from swarmpy.pb.objects_pb2 import StackRevision
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.pb.objects_pb2 import Revision, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import reported_to
 
 TEXT_MAX_BYTES = 1 << 20
 INLINE_CONFIG_MAX_BYTES = 16 << 10
 INDEX_MAX = 2**64 - 1
-_LOCATED = re.compile(rf"{re.escape(TEXT_NAME)}:(\d+)(?::(\d+))?:? (.*)")
 
 
 async def _load(client: Client, name: str, text: str, variables: str = "") -> LoadedStack:
@@ -71,13 +79,14 @@ async def source(ctx: ViewContext) -> AsyncGenerator[Json]:
     with the parameter `show_values`.
     """
     client, name = ctx.client, ctx.params.reference("name")
+    stack = (await client.stack(name)).stack
     revisions = await client.stack_revisions(name)
     if not revisions:
         raise WrongState(
             f"stack {name!r} was not deployed from a Compose file",
             remedy="change its objects with swarmpy apply or kubectl",
         )
-    text = (await client.stack(name)).stack.source
+    text = stack.source
     try:
         is_complete = _matches((await _load(client, name, text)).spec, revisions[-1])
     except InvalidInput:
@@ -87,6 +96,7 @@ async def source(ctx: ViewContext) -> AsyncGenerator[Json]:
     stores_values = bool(variables) or any(one.stored_files for one in sources)
     model = {
         "text": text,
+        "seen": seen_stack(stack),
         "exported": False,
         "missing": [],
         "follows": describe_source(sources[0]) if sources else "",
@@ -161,47 +171,26 @@ def _is_short_text(data: bytes) -> bool:
     return len(data) <= INLINE_CONFIG_MAX_BYTES and data.decode(errors="replace").encode() == data
 
 
-def _located(lines: list[str]) -> list[Json]:
-    """Split "compose.yaml:3:5 message" into its parts. Line 0 means that it has no position."""
-    matches = [(line, _LOCATED.fullmatch(line)) for line in lines]
-    return [
-        {"line": int(match[1]), "column": int(match[2] or 1), "message": match[3]}
-        if match
-        else {"line": 0, "column": 0, "message": line}
-        for line, match in matches
-    ]
-
-
-async def plan(client: Client, params: Params) -> Json:
-    """Return the errors of a text, or what deploying it would change. Nothing is written."""
+async def plan(client: Client, params: Params) -> Plan:
+    """Return the errors of a text, or what deploying it would change."""
     name = params.reference("name")
     if params.flag("new"):
         await _reject_taken_name(client, name)
     try:
         loaded = await _load(client, name, params.text("text"), params.text("variables", ""))
     except InvalidManifest as error:
-        return {"errors": _located(error.message.splitlines())}
-    planned = await client.deploy_loaded(loaded, dry_run=True)
-    for finding in at_least(planned.findings, FINDING_SEVERITY_WARNING):
-        warn(finding)  # a plan has some of them only in its response
-    return {
-        "errors": [],
-        "warnings": _located(loaded.important_warnings),
-        "index": str(planned.index),  # too large for a JavaScript number
-        "digests": dict(planned.image_digests),
-        "changes": planned_changes(planned.changes),
-        "forecasts": {
-            item.service: {
-                "started": item.started,
-                "replaced": item.replaced,
-                "stopped": item.stopped,
-                "nodes": sorted(item.nodes.items()),
-                "pending": item.reason,
-                **({"ports": list(item.loopback_notes)} if item.loopback_notes else {}),
-            }
-            for item in planned.forecasts
-        },
-    }
+        return Plan(errors=error.message.splitlines())
+    found = list(loaded.findings)
+    with reported_to(found.append):
+        planned = await client.deploy_loaded(loaded, dry_run=True, on_finding=found.append)
+    revisions = await client.stack_revisions(name) if planned.base_revision else []
+    consent = deployment_consent(DeployStackRequest(spec=loaded.spec), revisions, planned.fail_on)
+    result = plan_of_deployment(planned, unsilenced(found, loaded.spec.silence), consent)
+    result.warnings += (text for text in loaded.important_warnings if text not in result.risks)
+    result.params["index"] = str(planned.index)  # too large for a JavaScript number
+    result.params["digests"] = dict(planned.image_digests)
+    result.if_changed = "Deploying this draft would undo that change, unless you have added it."
+    return result
 
 
 async def deploy(client: Client, params: Params) -> Json:
@@ -211,18 +200,38 @@ async def deploy(client: Client, params: Params) -> Json:
         raise InvalidInput("invalid parameter 'index': expected the index of a plan")
     digests, reason = params.mapping("digests"), params.text("reason", "")
     loaded = await _load(client, name, params.text("text"), params.text("variables", ""))
-    await client.deploy_loaded(
-        loaded,
-        reason=reason or "deployed from the dashboard",
-        check_index=int(index),
-        image_digests=digests,
-        migration_timeout_s=0,
-    )
+    try:
+        await client.deploy_loaded(
+            loaded,
+            reason=reason or "deployed from the dashboard",
+            check_index=int(index),
+            image_digests=digests,
+            migration_timeout_s=0,
+        )
+    except StateConflict as error:
+        if "index" not in error.fields:
+            raise
+        raise StateConflict(
+            f"nothing was deployed, because {name} has changed since the plan",
+            remedy=await _latest_change(client, name),
+        ) from None
     return {"message": f"Deploying {name}"}
+
+
+async def _latest_change(client: Client, stack: str) -> str:
+    """Describe the newest revision of any service. A restart adds none to the stack."""
+    revisions: list[tuple[str, Revision]] = []
+    for service in (await client.services(stack=stack)).services:
+        revisions += ((service.spec.name, row) for row in await client.revisions(service.id))
+    if not revisions:
+        return "check the new plan"
+    name, newest = max(revisions, key=lambda item: item[1].created_at_ms)
+    return f"most recently, {describe_service_revision(name, newest)}"
 
 
 VIEWS: dict[str, View | Stream] = {
     "stack_source": Stream(source),
     "new_stack": View(new_stack, ("stacks", "services", "cron_jobs")),
 }
-ACTIONS = {"plan_stack": plan, "deploy_stack": deploy}
+ACTIONS = {"deploy_stack": deploy}
+PLANS = {"deploy_stack": plan}

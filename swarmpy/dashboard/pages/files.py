@@ -23,6 +23,8 @@ from swarmpy.core.model.kubernetes.kubernetes_object import encode_object, objec
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.dashboard.following import rendered
 from swarmpy.dashboard.pages.resources import used_by
+from swarmpy.dashboard.plans import Plan, Planner, previewed
+from swarmpy.dashboard.seen import seen_file
 from swarmpy.dashboard.views import (
     Action,
     Field,
@@ -155,6 +157,7 @@ def _offers(kind: str, row: Config | Secret, model: Json) -> Iterator[Offer]:
         },
         [_permission(kind, verb, stack, family) for verb in ("patch", "get")],
         confirm=effect,
+        seen=seen_file(kind, row),
         submit="Rotate" if kind == "secret" else "Save",
         fields=[
             Field(
@@ -176,6 +179,7 @@ def _offers(kind: str, row: Config | Secret, model: Json) -> Iterator[Offer]:
             confirm="All its versions are deleted. This cannot be undone.",
             danger=True,
             next_page=[f"{kind}s"] if kind == "config" else (),
+            seen=seen_file(kind, row),
         )
 
 
@@ -247,6 +251,12 @@ async def update(kind: str, client: Client, params: Params) -> Json:
     return {"message": f"Updated {kind} {name}"}
 
 
+async def plan_update(kind: str, client: Client, params: Params) -> Plan:
+    plan = await previewed(partial(update, kind))(client, params)
+    plan.if_changed = "Your content would replace that version."
+    return plan
+
+
 async def _kubernetes_owner(
     client: Client, kind: str, stack: str, name: str
 ) -> KubernetesObject | None:
@@ -300,4 +310,8 @@ ACTIONS: dict[str, Action] = {
     f"{action.__name__}_{kind}": partial(action, kind)
     for action in (create, update, remove)
     for kind in RESOURCES
+}
+PLANS: dict[str, Planner] = {
+    **{f"update_{kind}": partial(plan_update, kind) for kind in RESOURCES},
+    **{f"remove_{kind}": previewed(partial(remove, kind)) for kind in RESOURCES},
 }

@@ -7,8 +7,11 @@ from swarmpy.core.auth.pod_security import PRIVILEGED
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.auth.users import member_permission
 from swarmpy.core.model.events import format_utc_time
+from swarmpy.dashboard.plans import previewed
+from swarmpy.dashboard.seen import seen_member
 from swarmpy.dashboard.status import Status
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
+from swarmpy.errors import AlreadyExists
 from swarmpy.pb.users_pb2 import (
     USER_STATE_ACTIVE,
     USER_STATE_EXPIRED,
@@ -64,13 +67,14 @@ def _offers(user: User) -> Iterator[Offer]:
     params = {"name": user.name, "namespace": user.namespace}
     unchanged = ("", f"unchanged: {', '.join(user.roles) or 'none'}")
     yield Offer(
-        "add_member",
+        "change_member",
         "Change",
         params,
         member_permission("create", user.namespace, user.name),
         confirm="This sets the role and issues a new invitation, which replaces an open one. "
         "The member's credentials stay valid.",
         fields=[Field("role", "Role", "select", options=[unchanged, *ROLES.items()])],
+        seen=seen_member(user),
     )
     yield Offer(
         "remove_member",
@@ -79,6 +83,7 @@ def _offers(user: User) -> Iterator[Offer]:
         member_permission("delete", user.namespace, user.name),
         confirm=f"The member loses access to {user.namespace} at once, also in open sessions.",
         danger=True,
+        seen=seen_member(user),
     )
 
 
@@ -111,6 +116,19 @@ async def new_member(ctx: ViewContext) -> Json:
 
 
 async def add(client: Client, params: Params) -> Json:
+    """Raises AlreadyExists, because the leader would give an existing member the new role."""
+    name, namespace = params.reference("name"), params.reference("namespace")
+    for user in await client.users():
+        if (user.name, user.namespace) == (name, namespace):
+            raise AlreadyExists(
+                f"{name!r} is already a member of {namespace}, with the role "
+                f"{', '.join(user.roles) or 'none'}",
+                remedy="for another role or a new invitation, choose Change in that row",
+            )
+    return await invite(client, params)
+
+
+async def invite(client: Client, params: Params) -> Json:
     name, namespace = params.reference("name"), params.reference("namespace")
     added = await client.add_user(name, namespace, role=params.text("role", ""))
     for notice in _notices(added):
@@ -151,4 +169,5 @@ VIEWS = {
     "members": View(members, refresh_s=REFRESH_S),
     "new_member": View(new_member, ("stacks",)),
 }
-ACTIONS = {"add_member": add, "remove_member": remove}
+ACTIONS = {"add_member": add, "change_member": invite, "remove_member": remove}
+PLANS = {"add_member": previewed(add), "change_member": previewed(invite)}

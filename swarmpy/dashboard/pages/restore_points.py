@@ -1,27 +1,28 @@
 """The restore points of a stack, and the actions that make and restore one."""
 
-from collections.abc import AsyncGenerator
 from functools import partial
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import needed_to_deploy
+from swarmpy.core.findings.consent import Consent
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.storage.restore_points.tags import trigger_name
-from swarmpy.dashboard.pages.services import planned_changes
+from swarmpy.dashboard.plans import Plan, plan_of_findings, planned_changes
+from swarmpy.dashboard.seen import seen_stack
 from swarmpy.dashboard.status import Status
 from swarmpy.dashboard.views import (
     Field,
     Json,
     Offer,
     Params,
-    Stream,
     View,
     ViewContext,
     paged,
     permitted,
 )
-from swarmpy.errors import StateConflict, WrongState
+from swarmpy.errors import StateConflict
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.restore_points_pb2 import RestorePoint
 from swarmpy.pb.stack_restore_pb2 import (
@@ -30,7 +31,7 @@ from swarmpy.pb.stack_restore_pb2 import (
     STACK_RESTORE_PHASE_SAVING,
     StackRestore,
 )
-from swarmpy.rpc import call_warnings
+from swarmpy.rpc.call_warnings import reported_to
 
 REFRESH_S = 300.0
 """Each listing runs restic on the leader. The page also lists again when there is a new point."""
@@ -49,6 +50,24 @@ def _needed_to_restore(stack: str) -> list[AccessQuestion]:
         *needed_to_deploy(stack),
         AccessQuestion(verb="create", resource=resource, namespace=stack),
     ]
+
+
+def restore_offer(stack: Stack, point_id: str) -> Offer:
+    """The list of restore points sets the parameter `point` for each of its rows."""
+    return Offer(
+        "restore_stack",
+        "Restore",
+        {"name": stack.name, "point": point_id},
+        _needed_to_restore(stack.name),
+        confirm="The stack runs during the download. Then it stops, and its current data is saved "
+        "as a restore point, with which you can undo this restore.",
+        danger=True,
+        fields=[
+            Field("data_only", "Restore only the data, and keep the current revision", "checkbox"),
+            Field("repeated", "Type the stack's name to confirm", "repeat"),
+        ],
+        seen=seen_stack(stack),
+    )
 
 
 async def backup_summary(ctx: ViewContext, stack: Stack) -> Json | None:
@@ -71,7 +90,7 @@ async def backup_summary(ctx: ViewContext, stack: Stack) -> Json | None:
         "last_id": status.snapshot_id,
         "undo_id": stack.last_restore.undo_point_id,
         "error": status.error,
-        "can_restore": await ctx.may_act(*_needed_to_restore(stack.name)),
+        "restore_offers": await permitted(ctx, stack.name, [restore_offer(stack, "")]),
         "offers": await permitted(ctx, stack.name, [offer]),
     }
 
@@ -130,50 +149,32 @@ async def back_up(client: Client, params: Params) -> Json:
     return {"message": f"Saved restore point {point.id} of {point.stack}"}
 
 
-async def restore_plan(ctx: ViewContext) -> AsyncGenerator[Json]:
-    """Yield what restoring the parameter `point` would do. Nothing is written."""
-    name = ctx.params.reference("name")
-    data_only = ctx.params.flag("data_only")
-    warnings: list[str] = []
-    with call_warnings.handled_by(warnings.append):
-        plan = await ctx.client.restore_stack(
-            name, ctx.params.reference("point"), data_only=data_only, dry_run=True
+async def plan_restore(client: Client, params: Params) -> Plan:
+    found: list[Finding] = []
+    with reported_to(found.append):
+        planned = await client.restore_stack(
+            params.reference("name"),
+            params.reference("point"),
+            data_only=params.flag("data_only"),
+            dry_run=True,
         )
-    planned = plan.restore
-    loss = f"All writes to the restored data since {format_utc_time(planned.at_ms)} will be lost."
-    fields = [Field("repeated", "Type the stack's name to confirm", "repeat")]
-    if plan.obstacles:
-        fields.insert(0, Field("allow_incomplete", "Accept an incomplete restore", "checkbox"))
-    offer = Offer(
-        "restore_stack",
-        "Restore",
-        {
-            "name": name,
-            "point": planned.point_id,
-            "data_only": data_only,
-            "obstacles": "; ".join(plan.obstacles),
-            "base_revision": plan.base_revision,
-        },
-        _needed_to_restore(name),
-        confirm=loss,
-        danger=True,
-        fields=fields,
-        next_page=["stacks", name],
-    )
-    yield {
-        "loss": loss,
-        "at_ms": planned.at_ms,
-        "volumes": [one.volume for one in planned.volumes],
-        "revision": planned.revision,
-        "changes": planned_changes(plan.changes),
-        "obstacles": list(plan.obstacles),
-        "warnings": list(dict.fromkeys(warnings)),
-        "offers": await permitted(ctx, name, [offer]),
-    }
+    plan = plan_of_findings(found, Consent())
+    plan.risks += (f"the restore is incomplete: {text}" for text in planned.obstacles)
+    volumes = ", ".join(one.volume for one in planned.restore.volumes)
+    since = format_utc_time(planned.restore.at_ms)
+    plan.warnings.insert(0, f"all writes to {volumes} since {since} will be lost")
+    if revision := planned.restore.revision:
+        plan.notes.append(f"The stack returns to revision {revision}.")
+    else:
+        plan.notes.append("The stack keeps its current revision.")
+    plan.changes = planned_changes(planned.changes)
+    plan.params["obstacles"] = "; ".join(planned.obstacles)
+    plan.params["base_revision"] = planned.base_revision
+    return plan
 
 
 async def restore(client: Client, params: Params) -> Json:
-    """Start a restore, unless it has obstacles that the user has not seen and accepted."""
+    """Start a restore, unless it has other obstacles than those that the user has accepted."""
     name = params.confirmed("name")
     request = partial(
         client.restore_stack,
@@ -185,13 +186,8 @@ async def restore(client: Client, params: Params) -> Json:
     obstacles = "; ".join((await request(dry_run=True)).obstacles)
     if obstacles != params.text("obstacles", ""):
         raise StateConflict(
-            f"stack {name!r} has changed since the plan, so nothing was restored",
-            remedy="reload the page to see the new plan",
-        )
-    if obstacles and not params.flag("allow_incomplete"):
-        raise WrongState(
-            f"nothing was restored: {obstacles}",
-            remedy="correct that, or accept an incomplete restore",
+            f"nothing was restored, because stack {name!r} has changed since the plan",
+            remedy="check the new plan",
         )
     await request(allow_incomplete=bool(obstacles), force=True, wait=False)
     return {"message": f"Restoring {name}"}
@@ -203,8 +199,6 @@ async def cancel(client: Client, params: Params) -> Json:
     return {"message": f"Cancelled the restore of {name}; its data is unchanged"}
 
 
-VIEWS: dict[str, View | Stream] = {
-    "restore_points": View(restore_points, (), REFRESH_S, THROTTLE_S),
-    "restore_plan": Stream(restore_plan),
-}
+VIEWS = {"restore_points": View(restore_points, (), REFRESH_S, THROTTLE_S)}
 ACTIONS = {"back_up_stack": back_up, "restore_stack": restore, "cancel_restore": cancel}
+PLANS = {"restore_stack": plan_restore}

@@ -1,8 +1,8 @@
 """The list of services, and the page of one service with its rollout, history and actions."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
-from itertools import islice
 
 from google.protobuf.message import Message
 
@@ -21,16 +21,18 @@ from swarmpy.core.model.service import (
     phase,
     rules_of,
     update_pause_reason,
+    with_current_scale,
 )
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import has_failed, is_live, is_serving, occupies_slot, since_ms
-from swarmpy.core.stack.masking import masked
 from swarmpy.core.stack.spec_diff import differences
 from swarmpy.core.status.replicas import failing_task_id
 from swarmpy.core.update.canary_verdict import has_enough_requests
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.endpoints import endpoints_of
 from swarmpy.dashboard.pages.tasks import images_of, is_up_to_date, resources_of, rights_on
+from swarmpy.dashboard.plans import Plan, change_models, planned_changes, previewed
+from swarmpy.dashboard.seen import seen_service
 from swarmpy.dashboard.status import (
     URGENCY,
     Status,
@@ -51,8 +53,9 @@ from swarmpy.dashboard.views import (
     paged,
     permitted,
 )
+from swarmpy.errors import PermissionDenied
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import FieldChange, StackChange
+from swarmpy.pb.control_pb2 import StackChange
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_RUNNING,
     ROLLOUT_STATE_PAUSED,
@@ -67,7 +70,6 @@ TABLES = ("services", "tasks", "nodes", "stacks", "routes", "load_balancers")
 STATUS_REFRESH_S = 5.0
 """A service that was in a crash loop becomes healthy by the passing of time alone."""
 ROLLOUT_SLOTS_MAX = 60
-CHANGES_MAX = 200
 _ACTIVE_ROLLOUTS = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_PAUSED, ROLLOUT_STATE_ROLLING_BACK}
 
 
@@ -142,7 +144,7 @@ async def service(ctx: ViewContext) -> Json:
         "rollout": _rollout(state, found, tasks),
         "can": await rights_on(ctx, resource_of(found), row["stack"], spec.name),
         "can_explain": (await rights_on(ctx, "pods", row["stack"], spec.name))["get"],
-        "offers": await permitted(ctx, spec.name, _offers(state, found)),
+        "offers": await permitted(ctx, spec.name, service_offers(state, found)),
     }
 
 
@@ -247,10 +249,15 @@ def _permission(
     return AccessQuestion(verb=verb, resource=resource, namespace=stack, name=name)
 
 
-def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
+def service_offers(state: SwarmState, service: Service) -> Iterator[Offer]:
     if service.removing or service.cron_job_id:
         return
-    offer = partial(Offer, params={"id": service.id}, permission=_permission(state, service))
+    offer = partial(
+        Offer,
+        params={"id": service.id},
+        permission=_permission(state, service),
+        seen=seen_service(service),
+    )
     if can_be_scaled(service):
         is_autoscaled = service.spec.HasField("autoscale")
         yield offer(
@@ -297,35 +304,6 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
     )
 
 
-def change_models(changes: Iterable[FieldChange]) -> list[list[str]]:
-    """Return [field, before, after] for each change, up to a limit.
-
-    If that hides environment values, the two texts with the values follow.
-    """
-    models = []
-    for item in islice(changes, CHANGES_MAX + 1):
-        shown = masked(item)
-        values = [] if shown == item else [item.before, item.after]
-        models.append([item.field, shown.before, shown.after, *values])
-    if len(models) > CHANGES_MAX:
-        models[-1] = ["further changes are not shown", "", ""]
-    return models
-
-
-def planned_changes(changes: Iterable[StackChange]) -> list[Json]:
-    """Return the objects that a plan creates, updates or removes."""
-    return [
-        {
-            "kind": item.kind,
-            "name": item.name,
-            "action": item.action,
-            "fields": change_models(item.fields),
-        }
-        for item in changes
-        if item.action != "unchanged"
-    ]
-
-
 def changes_between(state: SwarmState, before: Message, after: Message) -> list[list[str]]:
     names = {row.id: row.spec.name for row in state.tables["networks"].values()}
     return change_models(differences(before, after, names))
@@ -344,6 +322,7 @@ async def history(ctx: ViewContext) -> Json:
             _permission(ctx.state, found),
             confirm=f"The service returns to the spec of revision {revision.number}.",
             danger=True,
+            seen=seen_service(found),
         )
         is_current = revision is revisions[-1]
         models.append(
@@ -380,6 +359,23 @@ async def roll_back(client: Client, params: Params) -> Json:
     return {"message": f"Rolling back {restored.spec.name}"}
 
 
+async def plan_rollback(client: Client, params: Params) -> Plan:
+    plan = await previewed(roll_back)(client, params)
+    with suppress(PermissionDenied):  # a role may allow the rollback, but not the history
+        plan.changes = planned_changes([await _rollback_change(client, params)])
+    return plan
+
+
+async def _rollback_change(client: Client, params: Params) -> StackChange:
+    found = await client.service(params.reference("id"))
+    number = params.number("revision", 0)
+    specs = {row.number: row.spec for row in await client.revisions(found.id)}
+    target = with_current_scale(found, specs.get(number, found.previous_spec))
+    names = {row.id: row.spec.name for row in await client.networks()}
+    fields = differences(found.spec, target, names)
+    return StackChange(kind="service", name=found.spec.name, action="updated", fields=fields)
+
+
 async def pause(client: Client, params: Params) -> Json:
     updated = await client.pause(params.reference("id"))
     return {"message": f"Paused updates of {updated.spec.name}"}
@@ -413,4 +409,10 @@ ACTIONS = {
     "resume_service": resume,
     "promote_service": promote,
     "remove_service": remove,
+}
+PLANS = {
+    "scale_service": previewed(scale),
+    "restart_service": previewed(restart),
+    "roll_back_service": plan_rollback,
+    "remove_service": previewed(remove),
 }

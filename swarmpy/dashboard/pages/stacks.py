@@ -6,18 +6,21 @@ from contextlib import suppress
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
+from swarmpy.core.findings.consent import Consent
 from swarmpy.core.model.service import is_job, phase, rules_of
 from swarmpy.core.release.history import as_shown, describe_outcome
 from swarmpy.core.stack.origin import describe_origin
-from swarmpy.core.stack.report_text import next_step, table_rows
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.commits import follow_offer, git_statuses
 from swarmpy.dashboard.pages.restore_points import backup_summary, restore_notice
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
+from swarmpy.dashboard.plans import Plan, plan_of_deployment, previewed
+from swarmpy.dashboard.seen import seen_stack
 from swarmpy.dashboard.status import Status, outcome_status, replicas_of, worst_of
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.objects_pb2 import (
     REVISION_KIND_AUTOMATIC,
@@ -27,6 +30,7 @@ from swarmpy.pb.objects_pb2 import (
     StackRevision,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import reported_to
 
 TABLES = ("stacks", "services", "tasks", "nodes")
 OBJECT_TABLES = {
@@ -132,10 +136,10 @@ async def stack(ctx: ViewContext) -> Json:
     has_nothing_to_remove = found.removing or (is_unused and not deletes_namespace)
     offers = [] if has_nothing_to_remove else [_removal(found, with_namespace=deletes_namespace)]
     states = {phase(row).is_stopped for row, _ in services if is_compose and not row.removing}
-    offers[:0] = (_stop_or_start(found.name, stop=not state) for state in sorted(states))
+    offers[:0] = (_stop_or_start(found, stop=not state) for state in sorted(states))
     sources = await _git_sources(ctx)
     follows_git = any(one.name == found.name for one in sources)
-    git_offers = [] if follows_git or found.removing else [follow_offer(found.name)]
+    git_offers = [] if follows_git or found.removing else [follow_offer(found)]
     list_variables = AccessQuestion(verb="get", resource="deployments", namespace=found.name)
     return {
         **_row(ctx, found, services, sources),
@@ -155,10 +159,17 @@ async def stack(ctx: ViewContext) -> Json:
     }
 
 
-def _stop_or_start(name: str, *, stop: bool) -> Offer:
+def _stop_or_start(stack: Stack, *, stop: bool) -> Offer:
     effect = "Its services and cron jobs stop until you start them. Data is kept." if stop else ""
-    label, params = "Stop" if stop else "Start", {"name": name, "stop": stop}
-    return Offer("stop_stack", label, params, needed_to_deploy(name), effect, danger=stop)
+    return Offer(
+        "stop_stack",
+        "Stop" if stop else "Start",
+        {"name": stack.name, "stop": stop},
+        needed_to_deploy(stack.name),
+        confirm=effect,
+        danger=stop,
+        seen=seen_stack(stack),
+    )
 
 
 def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
@@ -183,6 +194,22 @@ def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
             Field("repeated", "Type the stack's name to confirm", "repeat"),
         ],
         next_page=["stacks"],
+        seen=seen_stack(stack),
+    )
+
+
+def rollback_offer(stack: Stack, revision: int) -> Offer:
+    """A `revision` of 0 stands for the last good one."""
+    target = f"revision {revision}" if revision else "its last good revision"
+    return Offer(
+        "roll_back_stack",
+        "Roll back",
+        {"name": stack.name, "revision": revision},
+        needed_to_deploy(stack.name),
+        confirm=f"The stack returns to {target}, with its configs. "
+        "Objects that were added since are removed. Databases keep their passwords.",
+        danger=True,
+        seen=seen_stack(stack),
     )
 
 
@@ -207,19 +234,12 @@ def _changes(ctx: ViewContext, before: StackRevision, after: StackRevision) -> l
 
 async def history(ctx: ViewContext) -> Json:
     """List a stack's revisions, newest first, each with its differences from the one before."""
-    name = ctx.state.stack(ctx.params.text("id")).name
+    found = ctx.state.stack(ctx.params.text("id"))
+    name = found.name
     revisions = await ctx.client.stack_revisions(name, with_records=True)
     models = []
     for before, revision in zip([None, *revisions], revisions, strict=False):
-        offer = Offer(
-            "roll_back_stack",
-            "Roll back",
-            {"name": name, "revision": revision.number},
-            needed_to_deploy(name),
-            confirm=f"The stack returns to revision {revision.number}, with its configs. "
-            "Objects that were added since are removed. Databases keep their passwords.",
-            danger=True,
-        )
+        offer = rollback_offer(found, revision.number)
         is_newest = revision is revisions[-1]
         outcome = as_shown(revision, revisions).outcome
         models.append(
@@ -241,25 +261,23 @@ async def history(ctx: ViewContext) -> Json:
     return {"revisions": models[::-1]}
 
 
-async def failed_deployment(ctx: ViewContext) -> Json:
-    """Return what a stack runs if its newest deployment has failed."""
-    report = await ctx.client.deployment_report(ctx.state.stack(ctx.params.text("id")).name)
-    if report is None:
-        return {"report": None}
-    return {
-        "report": {
-            "revision": report.revision,
-            "rows": [list(row) for row in table_rows(report)],
-            "not_restored": report.not_restored,
-            "next_step": next_step(report),
-        }
-    }
-
-
 async def set_stopped(client: Client, params: Params) -> Json:
     name, stops = params.reference("name"), params.flag("stop")
     await (client.stop_services if stops else client.start_services)(stack=name)
     return {"message": f"{'Stopping' if stops else 'Starting'} {name}"}
+
+
+async def plan_rollback(client: Client, params: Params) -> Plan:
+    name = params.reference("name")
+    revision = params.number("revision") or (await client.last_good_revision(name)).number
+    found: list[Finding] = []
+    with reported_to(found.append):
+        planned = await client.rollback_stack(name, revision, dry_run=True, on_finding=found.append)
+    plan = plan_of_deployment(planned, found, Consent(stack=name))
+    plan.params["revision"] = revision
+    if not plan.changes:
+        plan.notes.append(f"The stack already matches revision {revision}.")
+    return plan
 
 
 async def roll_back(client: Client, params: Params) -> Json:
@@ -291,8 +309,10 @@ VIEWS = {
     ),
     "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
     "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
-    "failed_deployment": View(
-        failed_deployment, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1
-    ),
 }
 ACTIONS = {"roll_back_stack": roll_back, "remove_stack": remove, "stop_stack": set_stopped}
+PLANS = {
+    "roll_back_stack": plan_rollback,
+    "remove_stack": previewed(remove),
+    "stop_stack": previewed(set_stopped),
+}

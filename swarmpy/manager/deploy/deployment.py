@@ -487,4 +487,5 @@ def _check_index(name: str, index: int, expected: int) -> None:
         raise StateConflict(
             f"stack {name!r} has changed: its index is {index}, expected {expected}",
             remedy="plan again: swarmpy stack plan",
+            fields={"index": str(index)},
         )

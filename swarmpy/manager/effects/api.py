@@ -1,5 +1,6 @@
 """The handler of ListEffects."""
 
+from itertools import filterfalse
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -18,7 +19,7 @@ from swarmpy.manager.queries.confirmations import confirmations
 from swarmpy.manager.server import Method
 from swarmpy.pb.effects_pb2 import ListEffectsRequest, ListEffectsResponse
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.rpc.call_warnings import reported_to
+from swarmpy.rpc.call_warnings import reported_to, warn
 
 PREVIEWED_CALLS = (
     *("DeployStack", "RemoveStack", "RestoreStack", "FollowStack", "UpdateStackVariables"),
@@ -36,7 +37,10 @@ class Effects:
         self._ctx = ctx
 
     async def list_effects(self, request: ListEffectsRequest) -> ListEffectsResponse:
-        """Return another call's confirmations and open risks. Raises the errors of that call."""
+        """Return another call's confirmations and open risks, and report its other findings.
+
+        Raises the errors of that call.
+        """
         method = self._method_for(request.request_type)
         if method is None:
             return ListEffectsResponse()
@@ -51,7 +55,10 @@ class Effects:
             tx = await first_transaction(method.handler(previewed))
         if tx is None:
             return ListEffectsResponse()
-        risks = filter(is_risk, (in_request(one, previewed) for one in reported))
+        reported = [in_request(one, previewed) for one in reported]
+        for warning in filterfalse(is_risk, reported):
+            warn(warning)
+        risks = filter(is_risk, reported)
         unaccepted = Consent(getattr(previewed, "accept", ())).unaccepted(risks)
         found = merged([*unaccepted, *confirmations(tx, previewed, self._ctx.git_backend)])
         return ListEffectsResponse(findings=found, effects=as_effects(found))

@@ -52,6 +52,8 @@ def test_the_page_of_a_followed_stack_shows_what_needs_attention(browser, tmp_pa
             expect(live).to_contain_text("Add web")
             check_page(page, "commit-held")
             page.get_by_role("button", name="Approve").click()
+            page.get_by_role("group", name="Accept the risk").get_by_role("checkbox").check()
+            check_page(page, "commit-approval")
             confirm(page, "Approve")
             expect(live).to_contain_text("Release 2")
             commit = swarm.must("stack", "history", "shop", "--format", "{{.Commit}}").split()[-1]

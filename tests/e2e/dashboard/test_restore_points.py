@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.dashboard.driver import check_page, go, open_tab, swarmpy_ui
+from tests.e2e.dashboard.driver import check_page, go, open_tab, swarmpy_ui, wait_for_addresses
 from tests.e2e.dashboard.test_workloads import confirm, status_of
 from tests.e2e.local_swarm import local_swarm
 
@@ -37,23 +37,29 @@ def test_a_restore_point_is_made_listed_and_restored(browser, tmp_path):
             swarm.must(
                 "stack", "deploy", "-c", str(tmp_path / "compose.yaml"), "--no-backup", "shop"
             )
-            page.get_by_role("link", name="Restore…").click()
-            expect(page.get_by_text("will be lost")).to_be_visible()
-            expect(page.locator(".diff")).to_contain_text("hello:1")
-            check_page(page, "restore-plan")
-            page.get_by_label("Restore only the data").check()
-            expect(page.get_by_text("Stays as it is")).to_be_visible()
-            page.get_by_label("Restore only the data").uncheck()
-            expect(page.get_by_text("Returns to 1")).to_be_visible()
+            wait_for_addresses()
             page.get_by_role("button", name="Restore").click()
+            expect(page.get_by_text("will be lost")).to_be_visible()
+            page.get_by_label("Restore only the data").check()
+            expect(page.get_by_text("keeps its current revision")).to_be_visible()
+            page.get_by_label("Restore only the data").uncheck()
+            expect(page.get_by_text("returns to revision 1")).to_be_visible()
+            expect(page.locator(".diff")).to_contain_text("hello:1")
             page.get_by_label("Type the stack's name").fill("shop")
-            check_page(page, "restore-dialog")
+            check_page(page, "restore-plan")
+
+            swarm.must("service", "update", "--env-add", "LATER=1", "shop_db")
+            wait_for_addresses()
+            page.get_by_role("dialog").get_by_role("button", name="Restore").click()
+            expect(page.get_by_role("alert")).to_contain_text("the plan was out of date")
+            expect(page.locator(".diff")).to_contain_text("LATER")
+            check_page(page, "restore-outdated")
+            page.get_by_label("system:admin updated shop_db").check()
             confirm(page, "Restore")
             expect(page.get_by_text("Restoring the data from")).to_be_visible()
             check_page(page, "restore-running")
             expect(page.get_by_text("To undo this")).to_be_visible()
             expect(status_of(page)).to_have_text("healthy")
-            page.get_by_role("link", name="Restore points").click()
-            expect(page.get_by_role("link", name="Restore…")).to_have_count(2)
+            expect(page.get_by_role("button", name="Restore")).to_have_count(2)
             check_page(page, "restore-done")
             swarm.must(*BUSYBOX, "test", "!", "-e", "/rows/later")

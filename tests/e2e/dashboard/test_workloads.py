@@ -201,23 +201,20 @@ def test_a_service_is_scaled_with_the_keyboard_and_its_rollout_is_shown(page: Pa
     client.wait_done(client.scale("shop_web", 3))
 
 
-def test_a_risk_is_refused_until_it_is_accepted_in_a_dialog(page: Page, client) -> None:
-    def stored():
-        return client.read_stack_variables("risky")["KEY"]
-
+def test_an_emptied_variable_is_stored_only_after_its_risk_is_accepted(page: Page, client) -> None:
     client.update_stack_variables("risky", {"KEY": "first"})
     go(page, "stacks/risky?tab=variables")
     page.get_by_role("button", name="Replace").click()
     page.get_by_label("Value", exact=True).fill(" ")
     page.get_by_label("Type the variable's name").fill("KEY")
-    question = page.get_by_role("dialog", name="Continue despite the risk?")
-    for button, value in (("Cancel", "first"), ("Accept and continue", "")):
-        page.get_by_role("dialog").get_by_role("button", name="Replace").click()
-        expect(question).to_contain_text("[ValueLost]")
-        check_page(page, "risk-dialog")
-        question.get_by_role("button", name=button).click()
-        expect(question).to_have_count(0)
-        until(lambda value=value: stored().strip() == value, 30, "the answer has taken effect")
+    page.get_by_role("dialog").get_by_role("button", name="Replace").click()
+    risk = page.get_by_role("group", name="Accept the risk").get_by_role("checkbox")
+    expect(risk).to_be_visible()
+    check_page(page, "risk-dialog")
+    assert client.read_stack_variables("risky")["KEY"] == "first"
+    risk.check()
+    confirm(page, "Replace")
+    assert client.read_stack_variables("risky")["KEY"] == " "
     client.update_stack_variables("risky", remove=["KEY"])
     client.remove_stack("risky")
 
@@ -322,9 +319,7 @@ def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page,
         page.get_by_role("link", name="Edit").click()
         replace_text(editor, one)
         editor.press("Control+Enter")
-        page.get_by_role("button", name="Deploy").click()
-        expect(page.get_by_label("Remove 1 object")).to_be_focused()
-        page.get_by_label("Remove 1 object").check()
+        expect(page.get_by_text("This removes new_b")).to_be_visible()
         page.get_by_role("button", name="Deploy").click()
         expect(page.get_by_role("link", name="new_a")).to_be_visible()
         expect(page.get_by_role("link", name="new_b")).to_have_count(0)
@@ -402,7 +397,7 @@ def test_a_failed_deployment_and_the_notes_of_status_are_shown(page: Page, swarm
         go(page, "/stacks/notes")
         table = page.get_by_role("region", name="What runs")
         expect(table.get_by_role("row", name="notes_web")).to_contain_text("previous (revision 1)")
-        expect(page.get_by_text("swarmpy service logs notes_web")).to_be_visible()
+        expect(page.get_by_role("link", name="Logs of notes_web")).to_be_visible()
         check_page(page, "stack-failed-deployment")
     finally:
         swarm.must("stack", "rm", "--volumes", "notes")

@@ -161,8 +161,19 @@ class _Reporter:
         if self._has_failed(service):
             return self._failure(service)
         if has_returned(service, self._newest):
-            return kinds.VERSION_RESTORED(name)
+            return self._return(service)
         return kinds.VERSION_KEPT(name, reason_text=self._why_kept(name))
+
+    def _return(self, service: Service) -> Finding:
+        """Return the reason of a service that has a rollback. Its tasks may not show that."""
+        name = service.spec.name
+        version = running_version(service, self._newest, self._state)
+        if version not in {RUNNING_VERSION_NEW, RUNNING_VERSION_BOTH}:
+            return kinds.VERSION_RESTORED(name)
+        tasks = current_tasks(self._state.tasks[service.id])
+        if any(task.spec_version < service.spec_version for task in tasks):
+            return kinds.VERSION_KEPT(name, reason_text="its rollback has not replaced it yet")
+        return kinds.VERSION_KEPT(name, reason_text="its rollback has led to the same version")
 
     def _has_failed(self, service: Service) -> bool:
         verdict = deployed_version(service, self._newest, self._state).verdict

@@ -44,8 +44,13 @@ class Variables:
         readable = readable_values(view, request.stack)
         stored = stored_values(view, request.stack, self._ctx.git_backend)
         unapplied = unapplied_in(view, view.stacks.resolve(request.stack).id, stored)
-        response = ListStackVariablesResponse()
-        for name in variable_names(view, request.stack, self._ctx.git_backend):
+        names = variable_names(view, request.stack, self._ctx.git_backend)
+        rows = view.stack_variables.by("name", request.stack)
+        response = ListStackVariablesResponse(
+            removed=[name for name in unapplied if name not in names],
+            version=rows[0].version if rows else 0,
+        )
+        for name in names:
             response.variables.add(
                 name=name, readable=name in readable, is_unapplied=name in unapplied
             )
