@@ -143,9 +143,9 @@ async def _service_change(client: Client, service_id: str, seen: str) -> Change 
         return Change(version, _listed(texts))
     # A scale, a stop and a start add a revision only to the stack.
     revisions = await _revisions_of_owner(client, service.stack_id)
-    if len(revisions) > 1 and not service.standalone:
-        before, row = _last_change_of(name, revisions)
-        return Change(version, _describe_stack_revision(before, row))
+    for before, row in reversed(list(pairwise(revisions))):
+        if _state_in(before, name) != _state_in(row, name):
+            return Change(version, _describe_stack_revision(before, row))
     return Change(version, f"someone scaled, stopped or started {name}")
 
 
@@ -167,16 +167,8 @@ async def _revisions_of_owner(client: Client, stack_id: str) -> Sequence[StackRe
     return ()
 
 
-def _last_change_of(
-    name: str, revisions: Sequence[StackRevision]
-) -> tuple[StackRevision, StackRevision]:
-    """Return the newest revision that has changed a service, after the one before it."""
-
-    def state(row: StackRevision) -> object:
-        return workloads_of(row.spec).get(name), name in row.stopped_names
-
-    pairs = list(pairwise(revisions))
-    return next((pair for pair in reversed(pairs) if state(pair[0]) != state(pair[1])), pairs[-1])
+def _state_in(revision: StackRevision, service: str) -> object:
+    return workloads_of(revision.spec).get(service), service in revision.stopped_names
 
 
 async def _file_change(kind: str, client: Client, family: str, seen: str) -> Change | None:

@@ -2,13 +2,16 @@
 
 import asyncio
 import base64
+from contextlib import asynccontextmanager
 
 import pytest
 
 from swarmpy.manifest.load import load_stack, load_stack_text
 from tests.dashboard.tab import open_tab
 from tests.dashboard.test_stack_changes import offer_of, texts
+from tests.manager.one_manager import put, this_version
 from tests.manager.team import team
+from tests.support import builders
 
 SITE = """
 services:
@@ -16,6 +19,16 @@ services:
 volumes: {data: }
 configs: {page: {content: first}}
 """
+
+
+@asynccontextmanager
+async def current_team():
+    """Commands add revisions only if every manager has this version."""
+    async with team() as swarm:
+        async with swarm.store.update() as tx:
+            with tx.nodes.edit("m2") as node:
+                node.description.capabilities[:] = this_version()["capabilities"]
+        yield swarm
 
 
 async def deploy(client, text: str = SITE, **options) -> None:
@@ -33,7 +46,7 @@ def content(text: str) -> dict:
 
 
 async def test_no_plan_writes_anything() -> None:
-    async with team() as swarm, open_tab(swarm.admin) as tab:
+    async with current_team() as swarm, open_tab(swarm.admin) as tab:
         await swarm.admin.update_stack_variables("a", {"KEY": "1"})
         await deploy(swarm.admin, ignore_stored=True)
         await deploy(swarm.admin, SITE.replace("web:1", "web:2"), ignore_stored=True)
@@ -59,7 +72,7 @@ async def test_no_plan_writes_anything() -> None:
 
 async def test_a_change_that_a_guarded_stack_refuses_is_a_risk_that_can_be_accepted() -> None:
     text = "x-swarmpy: {fail_on: [ScaleUndone]}\nservices: {web: {image: web}}"
-    async with team() as swarm, open_tab(swarm.ed) as tab:
+    async with current_team() as swarm, open_tab(swarm.ed) as tab:
         await deploy(swarm.ed, text)
         await swarm.ed.scale("a_web", 3)
         body = {"name": "a", "text": text}
@@ -72,7 +85,7 @@ async def test_a_change_that_a_guarded_stack_refuses_is_a_risk_that_can_be_accep
 
 
 async def test_of_two_simultaneous_edits_of_a_config_one_is_refused_and_names_the_other() -> None:
-    async with team() as swarm, open_tab(swarm.ed) as tab:
+    async with current_team() as swarm, open_tab(swarm.ed) as tab:
         await deploy(swarm.ed)
         [row] = (await opened(swarm.ed, "configs", name="a_page"))["rows"]
         edits = [offer_of(row, "Edit")["params"] | content(text) for text in ("one", "two")]
@@ -98,7 +111,7 @@ async def test_of_two_simultaneous_edits_of_a_config_one_is_refused_and_names_th
     ],
 )
 async def test_an_action_on_a_service_that_has_changed_says_who_did_what(change, said) -> None:
-    async with team() as swarm, open_tab(swarm.admin) as tab:
+    async with current_team() as swarm, open_tab(swarm.admin) as tab:
         await deploy(swarm.admin)
         offer = offer_of(await opened(swarm.admin, "service", id="a_web"), "Remove")
         await change(swarm.ed)
@@ -109,7 +122,7 @@ async def test_an_action_on_a_service_that_has_changed_says_who_did_what(change,
 
 
 async def test_a_restart_between_a_plan_and_its_deployment_is_named_without_an_index() -> None:
-    async with team() as swarm, open_tab(swarm.admin) as tab:
+    async with current_team() as swarm, open_tab(swarm.admin) as tab:
         await deploy(swarm.admin)
         body = {"name": "a", "text": SITE.replace("web:1", "web:2")}
         plan = await tab.plan("deploy_stack", body)
@@ -121,7 +134,7 @@ async def test_a_restart_between_a_plan_and_its_deployment_is_named_without_an_i
 
 
 async def test_apply_does_not_run_with_a_value_that_was_stored_after_its_plan() -> None:
-    async with team() as swarm, open_tab(swarm.admin) as tab:
+    async with current_team() as swarm, open_tab(swarm.admin) as tab:
         await deploy(swarm.admin)
         await swarm.admin.update_stack_variables("a", {"KEY": "1"})
         offer = offer_of(await opened(swarm.admin, "stack_variables", name="a"), "Apply")
@@ -136,7 +149,7 @@ async def test_a_removed_value_that_a_checkout_has_also_set_stays_listed_as_runn
     tmp_path,
 ) -> None:
     (file := tmp_path / "compose.yaml").write_text(SITE)
-    async with team() as swarm, open_tab(swarm.ed) as tab:
+    async with current_team() as swarm, open_tab(swarm.ed) as tab:
         await swarm.ed.deploy_loaded(load_stack([file], name="a", environment={"KEY": "local"}))
         await swarm.ed.update_stack_variables("a", {"KEY": "stored"})
         await swarm.ed.apply_stack_variables("a")
@@ -149,7 +162,7 @@ async def test_a_removed_value_that_a_checkout_has_also_set_stays_listed_as_runn
 
 
 async def test_a_member_is_not_added_twice_and_a_changed_role_is_not_overwritten() -> None:
-    async with team() as swarm, open_tab(swarm.admin) as tab:
+    async with current_team() as swarm, open_tab(swarm.admin) as tab:
         await swarm.admin.add_user("bob", "a", role="view")
         body = {"name": "bob", "namespace": "a", "role": "edit"}
         status, refusal = await tab.post("add_member", body)
@@ -167,5 +180,20 @@ async def test_a_member_is_not_added_twice_and_a_changed_role_is_not_overwritten
     [[], {"stack/a": 1}, {"other/a": "1"}, {"stack/": "1"}, {f"stack/{n}": "" for n in range(5)}],
 )
 async def test_an_invalid_version_is_refused(seen) -> None:
-    async with team() as swarm, open_tab(swarm.admin) as tab:
+    async with current_team() as swarm, open_tab(swarm.admin) as tab:
         assert (await tab.post("stop_stack", {"name": "a", "seen": seen}))[0] == 400
+
+
+async def test_apply_does_not_say_that_tasks_of_an_earlier_version_have_the_values() -> None:
+    async with current_team() as swarm, open_tab(swarm.ed) as tab:
+        await swarm.ed.update_stack_variables("a", {"KEY": "stored"})
+        body = {"name": "a", "text": SITE}
+        await tab.post("deploy_stack", body | (await tab.plan("deploy_stack", body))["params"])
+        task = builders.task("t1", of=await swarm.ed.service("a_web"))
+        await put(swarm.store, tasks=[task])
+        assert "already runs" in (await tab.plan("apply_variables", body))["notes"][0]
+        await swarm.ed.update_stack_variables("a", remove=["KEY"])
+        plan = await tab.plan("apply_variables", body)
+        assert (await tab.post("apply_variables", body | plan["params"]))[0] == 200
+        _, result = await tab.post("apply_variables", body)
+        assert "the update of a_web has not finished" in result["message"]

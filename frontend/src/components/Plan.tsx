@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { capitalize } from "../format";
+import type { ApiError } from "../live";
 import type { Message, PlanModel, Planning, Result } from "../planning";
 import { ErrorNotice, Icon, TONE_ICONS, type Tone } from "./basics";
 import { ObjectDiff } from "./Diff";
@@ -44,10 +45,10 @@ export function Plan({ planning, label, danger, onDone, children, controls, onJu
         {plan && <Details plan={plan} onJump={onJump} />}
       </div>
       <div class="plan-foot">
-        {error && <ErrorNotice error={error} />}
+        {error && <ErrorNotice error={withoutRepetition(error, risks)} />}
         <div aria-live="polite">
           {risks.length > 0 && (
-            <fieldset class="risks bad">
+            <fieldset class="risks">
               <legend>Accept {risks.length > 1 ? "each risk" : "the risk"} to continue</legend>
               {risks.map((risk) => (
                 <div key={risk.text} class="spread">
@@ -80,6 +81,12 @@ export function Plan({ planning, label, danger, onDone, children, controls, onJu
       </div>
     </form>
   );
+}
+
+/** The refusal of an outdated plan names the change, which the new plan has as a risk too. */
+function withoutRepetition(error: ApiError, risks: Message[]): ApiError {
+  const isRepeated = risks.some(({ text }) => text.startsWith(error.remedy));
+  return isRepeated ? { ...error, remedy: "" } : error;
 }
 
 function Details({ plan, onJump }: { plan: PlanModel; onJump?: OnJump }) {

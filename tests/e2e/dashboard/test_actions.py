@@ -279,26 +279,27 @@ def test_variables_show_what_is_not_applied_and_the_audit_log_names_them(
         expect(admin.locator("tbody tr").first).to_contain_text("rollback to the previous version")
 
 
-def test_a_failed_deployment_has_its_output_and_a_button_also_with_a_node_down(
+def test_a_failed_deployment_has_its_output_and_is_rolled_back_with_a_node_down(
     browser, swarm, ann, client
 ) -> None:
     crash = "command: [sh, -c, 'echo no database; exit 3']\n    configs:"
     deploy = ("stack", "deploy", "-c", "-", "--no-rollback", "site")
     assert swarm.run(*deploy, stdin=SITE.replace("configs:", crash, 1)).returncode == 4
     with logged_in(browser, client, "vic", "site") as vic:
-        for page, buttons in ((vic, []), (ann, ["Roll back"])):
-            go(page, "stacks/site")
-            card = page.locator(".card", has_text="has failed")
+        for page in (vic, ann):
+            go(page, "stacks/site?tab=history")
+            card = page.locator(".card", has_text="Next step")
             expect(card.locator(".output")).to_contain_text("no database")
             expect(card.get_by_role("link")).to_contain_text(["Open site_web", "Logs of site_web"])
-            expect(card.get_by_role("button")).to_have_text(buttons)
             expect(card).not_to_contain_text("swarmpy ")
+        expect(vic.locator(".history > li").first).to_be_visible()
+        expect(vic.locator(".page button")).to_have_count(0)
     check_page(ann, "failed-deployment")
 
     swarm.kill(2)
     try:
         until(lambda: "down" in swarm.must("node", "ls").lower(), 120, "n2 is down")
-        click(card, "Roll back")
+        click(ann.locator(".history > li").nth(1), "Roll back")
         expect(ann.get_by_role("dialog").locator(".change")).to_contain_text("no database")
         check_page(ann, "plan-node-down")
         confirm(ann, "Roll back")
