@@ -11,6 +11,7 @@ import swarmpy.daemon.lean_imports  # noqa: F401
 from swarmpy.daemon import config, systemd
 from swarmpy.daemon.addresses import AddressMovedError
 from swarmpy.daemon.gc_tuning import tune_gc
+from swarmpy.daemon.heap import release_large_blocks
 from swarmpy.daemon.keys.node_keys import repair_files
 from swarmpy.daemon.lifecycle.processes import stop_traffic
 from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
@@ -87,6 +88,7 @@ def main() -> int:
     configure(sys.stderr, os.environ, ThreadLogWriter)
     enable_stack_dump()
     tune_gc()
+    release_large_blocks()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     _raise_open_file_limit()
     environment = dict(os.environ)  # with the supervisor's variables

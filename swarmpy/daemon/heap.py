@@ -18,6 +18,19 @@ WORK_PER_COLLECTION: Final = 500
 """The CPU time between full collections, as a multiple of what the last one took. A collection
 blocks the event loop, so a large heap is collected less often.
 """
+LARGE_BLOCK_BYTES: Final = 4 << 20
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+
+
+def release_large_blocks() -> None:
+    """Have glibc return a large block to the operating system as soon as it is freed.
+
+    By default, it stops doing that for any size up to 32 MiB that it has freed once. Each thread
+    would then keep its copies of a project's files. See mallopt(3).
+    """
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+        mallopt(_M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
+        mallopt(_M_TRIM_THRESHOLD, 2 * LARGE_BLOCK_BYTES)  # the ratio that glibc would choose
 
 
 async def trim_heap(clock: Clock, cpu_time: Callable[[], float] = time.process_time) -> None:

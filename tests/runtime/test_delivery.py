@@ -1,5 +1,6 @@
 """Deliveries to real directories, beside a task that writes, and with crashes at any step."""
 
+import hashlib
 import os
 import random
 import shutil
@@ -22,7 +23,7 @@ from swarmpy.pb.binds_pb2 import (
     NewPath,
 )
 from swarmpy.pb.types_pb2 import ProjectFiles
-from swarmpy.runtime.storage import delivery
+from swarmpy.runtime.storage import delivery, directory_scan, host_paths
 from swarmpy.runtime.storage.file_changes import FileBaseline
 from swarmpy.runtime.storage.host_paths import create_path
 from tests.runtime.make_golden import GOLDEN
@@ -206,6 +207,7 @@ class History:
             seed(path, self.versions[0])
         for name in ("rename_exclusive", "write_tree", "remove", "sync_directory", "opened"):
             patch.setattr(delivery, name, self.with_faults(getattr(delivery, name)))
+        patch.setattr(directory_scan, "opened", self.with_faults(directory_scan.opened))
 
     def draw(self):
         names = self.rng.sample(NAMES, 4) + self.rng.sample(TRACKED, 3)
@@ -299,3 +301,47 @@ def test_the_seeds_notice_a_clone_that_deletes_ignored_files(site, monkeypatch):
     monkeypatch.setattr(decisions, "_is_protected", lambda *_: False)
     with pytest.raises(AssertionError, match="an ignored file is lost"):
         run_seeds(site, range(0, 600, 6))
+
+
+def test_syncs_do_not_grow_with_the_files_that_stay(site, monkeypatch):
+    calls = []
+    monkeypatch.setattr(os, "fsync", calls.append)
+    monkeypatch.setattr(host_paths, "sync_file_system", calls.append)
+    seed(site.with_name("parents"), {})
+    counts = set()
+    for size in (50, 200):
+        path, files = site.with_name(str(size)), {f"d/{n}": "1" for n in range(size)}
+        calls.clear()
+        seed(path, files)
+        deliver(path, files | {"d/0": "2"})
+        assert read(path) == files | {"d/0": "2"}
+        counts.add(len(calls))
+    assert len(counts) == 1
+
+
+def test_the_digest_of_a_seed_is_that_of_earlier_releases():
+    entries = tree({"a": "it's", "d/é": '"\0'}).entries
+    text = repr([("a", b"it's"), ("d/é", b'"\0')])
+    assert files_digest(entries) == hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def test_only_changed_text_files_are_read_again(site, monkeypatch):
+    read_names, read_entry = [], directory_scan.read_entry
+
+    def recording(path, name, room_bytes):
+        read_names.append(name)
+        return read_entry(path, name, room_bytes)
+
+    files = {"a.conf": "1", "b.conf": "1", "c.conf": "1", "seed.db": "\0"}
+    seed(site, files)
+    monkeypatch.setattr(directory_scan, "read_entry", recording)
+    monkeypatch.setattr(directory_scan, "SETTLED_NS", 0)
+    assert not plan(site, files).is_data
+    read_names.clear()
+    assert plan(site, files | {"a.conf": "2"}).replaced == ["a.conf"]
+    assert read_names == ["a.conf", "seed.db"]
+
+    with (site / "a.conf").open("a"):
+        assert plan(site, files | {"a.conf": "2"}).blocked == ["a.conf"]
+    (site / "b.conf").write_text("22")
+    assert plan(site, files).written == ["b.conf"]

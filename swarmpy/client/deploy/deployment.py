@@ -15,6 +15,7 @@ from swarmpy.core.findings.consent import Consent, in_request
 from swarmpy.core.findings.finding import identities, is_risk, kind_name, merged
 from swarmpy.core.findings.policy import is_refused, threshold, unsilenced
 from swarmpy.core.stack.consent import deployment_consent, foreign_removals
+from swarmpy.core.storage.binds.tree import DISK_WAIT_S
 from swarmpy.errors import InUse, InvalidInput, StateConflict, TimedOut
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -140,7 +141,9 @@ class Deployment:
     async def _dry_run(self) -> DeployStackResponse:
         preview = deepcopy(self.request)
         preview.dry_run = True
-        return await self._connection.read(lambda c: c.DeployStack, preview)
+        return await self._connection.read(
+            lambda c: c.DeployStack, preview, extra_s=_project_files_s(preview)
+        )
 
     async def commit(self, migration_timeout_s: float) -> DeployStackResponse:
         """Raises as `require_consent`. The leader checks its own findings again."""
@@ -179,7 +182,7 @@ class Deployment:
         """Send a deployment, again and again while the leader refuses it for a migration."""
         loop, awaited = asyncio.get_running_loop(), ""
         until = loop.time() + timeout_s
-        extra_s = _RESTORE_POINT_S if request.backup_first else 0
+        extra_s = _RESTORE_POINT_S if request.backup_first else _project_files_s(request)
         while True:
             try:
                 return await self._connection.write(
@@ -196,3 +199,9 @@ class Deployment:
                 awaited = name
                 request.waiting_since_ms = int(error.fields["waiting_since_ms"])
             await asyncio.sleep(_MIGRATION_POLL_S)
+
+
+def _project_files_s(request: DeployStackRequest) -> float:
+    """Return how long the leader may wait for nodes to compare and then to create directories."""
+    has_files = request.revision or any(one.content.entries for one in request.bind_sources)
+    return 2 * DISK_WAIT_S if has_files else 0.0

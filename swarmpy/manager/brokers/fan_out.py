@@ -10,6 +10,8 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 
+SESSION_CHECK_S = 1.0
+
 
 @dataclass(eq=False, slots=True)
 class _Round[Report]:
@@ -32,11 +34,14 @@ class FanOut[Report]:
         node_ids: Iterable[str],
         build_request: Callable[[str, str], ManagerMessage],
         timeout_s: float | None = None,
+        *,
+        patience_s: float = 0.0,
     ) -> dict[str, Report]:
         """Return the reports by node id. Nodes that are disconnected or too slow are omitted.
 
         `build_request` takes the round id and a node id, and returns the message for that node.
-        `timeout_s` replaces the default timeout for this round.
+        `timeout_s` replaces the default timeout for this round. It is extended by up to
+        `patience_s` while a node that has not reported keeps the session that got the request.
         """
         round_id = self._ctx.ids.new_id()
         current = self._rounds[round_id] = _Round[Report](set(node_ids))
@@ -46,8 +51,14 @@ class FanOut[Report]:
                     self._sessions.send_request(node_id, build_request(round_id, node_id))
                 except Unavailable:
                     current.pending.discard(node_id)
+            sessions = {key: self._sessions.session_of(key) for key in current.pending}
             if current.pending:
                 await self._wait(current, self._timeout_s if timeout_s is None else timeout_s)
+            give_up_s = self._ctx.clock.monotonic() + patience_s
+            while self._ctx.clock.monotonic() < give_up_s:
+                if all(self._sessions.session_of(x) is not sessions[x] for x in current.pending):
+                    break
+                await self._wait(current, SESSION_CHECK_S)
         finally:
             del self._rounds[round_id]
         return current.reports

@@ -19,6 +19,7 @@ from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.orchestrator.kept_containers import reusable_task_ids
+from swarmpy.core.storage.binds.tree import DISK_WAIT_S
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.sizes import (
     MEASURE_TIMEOUT_S,
@@ -242,7 +243,7 @@ class StorageBroker:
             places.append([(key, len(requests[key].compare_files)) for key in asked])
             for key in asked:
                 requests[key].compare_files.append(query or Delivery())
-        reports = await self._send(requests, PATHS_TIMEOUT_S)
+        reports = await self._send(requests, PATHS_TIMEOUT_S, patience_s=DISK_WAIT_S)
         found = ([reports[key].compared_files.get(index) for key, index in one] for one in places)
         return [list(filter(None, one)) if all(one) else [] for one in found]
 
@@ -251,7 +252,7 @@ class StorageBroker:
     ) -> dict[str, StorageReport]:
         """Have each node create its paths, and return their reports."""
         requests = {key: StorageRequest(create_paths=new) for key, new in paths.items()}
-        return await self._send(requests, PATHS_TIMEOUT_S)
+        return await self._send(requests, PATHS_TIMEOUT_S, patience_s=DISK_WAIT_S)
 
     async def _remove_expired(self) -> bool:
         """Run one round. Return whether a node made progress but ran out of time."""
@@ -321,14 +322,16 @@ class StorageBroker:
         )
 
     async def _send(
-        self, requests: Mapping[str, StorageRequest], timeout_s: float
+        self, requests: Mapping[str, StorageRequest], timeout_s: float, *, patience_s: float = 0.0
     ) -> dict[str, StorageReport]:
         def build(round_id: str, node_id: str) -> ManagerMessage:
             message = ManagerMessage(storage=requests[node_id])
             message.storage.id = round_id
             return message
 
-        reports = await self._fan_out.gather(requests, build, timeout_s) if requests else {}
+        if not requests:
+            return {}
+        reports = await self._fan_out.gather(requests, build, timeout_s, patience_s=patience_s)
         missing = StorageReport(errors=["the node is not connected or did not respond in time"])
         return {node_id: reports.get(node_id, missing) for node_id in requests}
 

@@ -86,6 +86,9 @@ class SessionRegistry:
                 del self._sessions[peer.node_id]
                 self._set_traffic(peer.node_id, ())
 
+    def session_of(self, node_id: str) -> Session | None:
+        return self._sessions.get(node_id)
+
     def has_routes(self, node_id: str) -> bool:
         """Return whether a connected node has opened its published ports and its ingress."""
         return node_id in self._sessions and self._sessions[node_id].routes_index > 0

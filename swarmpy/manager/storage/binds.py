@@ -98,6 +98,7 @@ async def inspect_and_plan(
         host_paths=view.volumes.by("kind", "host_path"),
         file=file,
         anonymous_volumes=view.volumes.by("kind", "anonymous"),
+        find_secret=view.secrets.find,
     )
     cluster = ClusterSnapshot(
         list(view.nodes),
@@ -108,8 +109,8 @@ async def inspect_and_plan(
         stack=planned_colocation(view, spec),
     )
     plan = plan_binds(spec, described, state, cluster)
-    followers = [Follower(source, plan, state, view.secrets.find) for source in plan.located]
-    followers += [Follower(x, plan, state, view.secrets.find, travels=True) for x in plan.replaced]
+    followers = [Follower(source, plan, state) for source in plan.located]
+    followers += [Follower(x, plan, state, travels=True) for x in plan.replaced]
     reports = await broker.compare_files([(one.query, one.node_ids) for one in followers])
     for follower, found in zip(followers, reports, strict=True):
         follower.finish(found, is_described=any(x.path == follower.source.path for x in described))
@@ -124,7 +125,7 @@ async def create_paths(view: View, broker: StorageBroker, plan: BindPlan) -> Non
             raise WrongState(
                 f"cannot create the source of a bind mount on "
                 f"{node_name(view.nodes.find(node_id), node_id)}: {report.errors[0]}",
-                remedy="create it on the node, or use a named volume; the stack has not changed",
+                remedy="check the node and its disk, and deploy again; the stack has not changed",
             )
 
 

@@ -11,15 +11,10 @@ import hashlib
 import json
 import os
 import posixpath
-import signal
-import stat
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
-from copy import deepcopy
-from itertools import islice
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from swarmpy.core.model import binds
 from swarmpy.core.model.volumes import is_sub_path
@@ -31,10 +26,9 @@ from swarmpy.core.storage.binds.delivery import (
     content,
     decide,
     fingerprint,
-    is_within,
     listing,
 )
-from swarmpy.core.storage.binds.tree import ENTRIES_MAX, TREE_MAX_BYTES, check_tree, files_digest
+from swarmpy.core.storage.binds.tree import TREE_MAX_BYTES, check_tree, files_digest
 from swarmpy.pb.binds_pb2 import (
     Delivery,
     DeliveryReport,
@@ -45,6 +39,12 @@ from swarmpy.pb.binds_pb2 import (
 )
 from swarmpy.pb.types_pb2 import ProjectFiles
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
+from swarmpy.runtime.storage.directory_scan import (
+    read_entries,
+    read_entry,
+    read_listing,
+    unless_displaced,
+)
 from swarmpy.runtime.storage.host_paths import (
     UNFINISHED,
     create_path,
@@ -60,8 +60,6 @@ RECORD_VERSION: Final = 1
 """The key "kinds" is optional. Release 0.5 reads a record that has it, and writes none."""
 RECORDS: Final = ".delivered"
 """In the projects directory. No stack can have this name."""
-_DISPLACED: Final = {errno.ENOENT, errno.EEXIST, errno.ENOTDIR, errno.ELOOP, errno.ENOTEMPTY}
-"""The errors that a task's concurrent change causes."""
 
 
 def seed(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
@@ -75,32 +73,42 @@ def seed(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
 
 def deliver(request: Delivery, mapping: IdMapping = UNMAPPED) -> DeliveryReport:
     """Implement `Runtime.deliver`."""
-    request = deepcopy(request)
+    tree, request = request.content, _without_content(request)
     with _locked(request.path) as directory:
         delivered = directory.recover()
         if request.restores_original:
             if not directory.original.exists():
                 return DeliveryReport()
             mapping = UNMAPPED
-            request.content.entries.extend(filter(None, _read(directory.original).values()))
-        if request.content.entries:
-            check_tree(request.content)
-            request.files.update(listing(request.content.entries))
-            request.kinds.update(request.content.kinds)
+            tree = FileTree(
+                entries=(entry for _, entry in read_entries(directory.original) if entry)
+            )
+        if tree.entries:
+            check_tree(tree)
+            request.files.update(listing(tree.entries))
+            request.kinds.update(tree.kinds)
             if delivered is not None and delivered.files == dict(request.files):
                 return DeliveryReport(has_record=True)
         if delivered is None:
-            delivered = directory.adopt(request)
+            delivered = directory.adopt(request, will_change=bool(tree.entries))
         elif delivered.update_kinds(request):
             directory.save(delivered)
         known = {} if delivered is None else delivered.files
-        found = _read(directory.path, {*request.files, *known}, request.excluded)
-        changes, report = decide(request, delivered, _listing(found))
-        if changes and request.content.entries and delivered is not None:
-            own = [x for x in found.values() if x and (x.path in known or x.directory)]
-            create_path(NewPath(path=str(directory.original), content=FileTree(entries=own)))
-            report.blocked.extend(directory.change(request, delivered, changes, mapping))
+        names = {*request.files, *known}
+        # A query without files changes nothing, although it lacks every path.
+        edited = {x for x in names if request.files and request.files.get(x) != known.get(x)}
+        found = read_listing(directory.path, names, request.excluded, edited)
+        changes, report = decide(request, delivered, found)
+        if changes and tree.entries and delivered is not None:
+            directory.keep_original(request, delivered)
+            report.blocked.extend(directory.change(request, tree, delivered, changes, mapping))
         return report
+
+
+def _without_content(request: Delivery) -> Delivery:
+    fields: dict[str, Any] = {field.name: value for field, value in request.ListFields()}
+    fields.pop("content", None)
+    return Delivery(**fields)
 
 
 def data_paths(path: str, files: ProjectFiles) -> list[str]:
@@ -119,7 +127,7 @@ def unwritten_paths(directories: Iterable[str]) -> set[str]:
     for path in directories:
         with suppress(OSError), _locked(path) as directory:
             if (record := directory.recover()) is not None:
-                found = _listing(_read(directory.path, {*record.files, *record.kinds}))
+                found = read_listing(directory.path, {*record.files, *record.kinds})
                 root = os.path.realpath(path)
                 paths.update(f"{root}/{name}" for name in record.unwritten(found))
     return paths
@@ -148,7 +156,7 @@ def take_record(tree: Path, path: str) -> None:
 def _parse(file: Path) -> tuple[Record, dict[str, str]] | None:
     """Return the record and the pending changes. A record in a copy can have any content."""
     with suppress(FileNotFoundError, ValueError, KeyError, TypeError, RecursionError):
-        record = json.loads((_entry(file, "", TREE_MAX_BYTES) or FileTreeEntry()).data)
+        record = json.loads((read_entry(file, "", TREE_MAX_BYTES) or FileTreeEntry()).data)
         files, pending = {**record["files"]}, {**record["pending"]}
         kinds = {**record.get("kinds", {})}
         is_valid = (
@@ -197,6 +205,18 @@ class _Directory:
         temporary.replace(self.record)
         sync_directory(self.record.parent)
 
+    def keep_original(self, request: Delivery, record: Record) -> None:
+        """Copy the delivered files before their first edit."""
+        if os.path.lexists(self.original):
+            return
+        copy = NewPath(path=str(self.original))
+        for name, entry in read_entries(
+            self.path, {*request.files, *record.files}, request.excluded
+        ):
+            if entry is not None and (name in record.files or entry.directory):
+                copy.content.entries.append(entry)
+        create_path(copy)
+
     def archive_original(self) -> None:
         with suppress(FileNotFoundError):
             self.original.rename(f"{self.original}-{os.urandom(4).hex()}")
@@ -210,10 +230,12 @@ class _Directory:
             return record
         files = record.files
         for name in pending:
-            with _unless_displaced(), opened((self.path / name).parent) as parent:
+            with unless_displaced(), opened((self.path / name).parent) as parent:
                 _clean_up(parent / posixpath.basename(name), content(files, name))
+        for name in sorted(set(map(posixpath.dirname, pending))):
+            with unless_displaced(), opened(self.path / name) as parent:
                 sync_directory(parent)
-        found = _listing(_read(self.path, {*files, *pending}))
+        found = read_listing(self.path, pending)
         for name, wanted in pending.items():
             old, now, new = (content(one, name) for one in (files, found, pending))
             if found.get(name) == wanted or old != now == new:
@@ -224,15 +246,15 @@ class _Directory:
         self.save(record)
         return record
 
-    def adopt(self, request: Delivery) -> Record | None:
+    def adopt(self, request: Delivery, *, will_change: bool) -> Record | None:
         """Return what counts as delivered in a directory that has no record, if anything."""
-        found = _read(self.path) if request.seed_digests else {}
+        found = dict(read_entries(self.path)) if request.seed_digests else {}
         entries = list(filter(None, found.values()))
         is_seed = len(entries) == len(found) and files_digest(entries) in request.seed_digests
         if not is_seed:
             if not request.has_cache:
                 return None
-            entries = list(filter(None, _read(self.path, set(request.files)).values()))
+            entries = [entry for _, entry in read_entries(self.path, set(request.files)) if entry]
         known = {*request.files, *(posixpath.dirname(one.path) for one in entries)}
         files = listing(one for one in entries if one.path in known or not one.directory)
         for name in files:
@@ -242,21 +264,26 @@ class _Directory:
         record.update_kinds(request)
         if is_seed:
             self.save(record)
-        elif request.content.entries:  # a task may have written these files, so keep a copy
+        elif will_change:  # a task may have written these files, so keep a copy
             self.archive_original()
         return record
 
     def change(
-        self, request: Delivery, record: Record, names: list[str], mapping: IdMapping
+        self,
+        request: Delivery,
+        tree: FileTree,
+        record: Record,
+        names: list[str],
+        mapping: IdMapping,
     ) -> list[str]:
         """Make the changes. Return some of those that a task has prevented meanwhile."""
-        wanted, entries = request.files, {one.path: one for one in request.content.entries}
+        wanted, entries = request.files, {one.path: one for one in tree.entries}
         record.begin_changes(request, names)
         self.save(record, {name: wanted.get(name, "") for name in names})
         removed = [name for name in reversed(names) if name not in wanted]
         try:
             for name in (*removed, *(name for name in names if name in wanted)):
-                with _unless_displaced(), opened((self.path / name).parent) as parent:
+                with unless_displaced(), opened((self.path / name).parent) as parent:
                     path = parent / posixpath.basename(name)
                     _replace(path, content(record.files, name), entries.get(name), mapping)
         finally:
@@ -312,15 +339,6 @@ def _key(name: str) -> str:
 
 
 @contextmanager
-def _unless_displaced() -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        if error.errno not in _DISPLACED:
-            raise
-
-
-@contextmanager
 def _handle(path: Path) -> Iterator[Path]:
     descriptor = os.open(path, HANDLE)
     try:
@@ -330,56 +348,4 @@ def _handle(path: Path) -> Iterator[Path]:
 
 
 def _has_content(path: Path, expected: str) -> bool:
-    return fingerprint(_entry(path, "", TREE_MAX_BYTES)).startswith(f"{expected}:")
-
-
-def _entry(path: Path, name: str, room_bytes: int) -> FileTreeEntry | None:
-    """Return None unless it is a directory, or a small file that nothing has open for writing."""
-    with _handle(path) as safe:
-        found = safe.stat()
-        entry = FileTreeEntry(path=name, mode=found.st_mode & 0o777, uid=found.st_uid)
-        entry.gid, entry.directory = found.st_gid, stat.S_ISDIR(found.st_mode)
-        if not stat.S_ISREG(found.st_mode) or found.st_size > room_bytes:
-            return entry if entry.directory else None
-        with safe.open("rb") as file:
-            try:  # a read lease is refused while there is a writer; see fcntl(2)
-                fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # SIGIO would end this process
-                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
-                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
-            except OSError as error:
-                if error.errno == errno.EAGAIN:
-                    return None
-            entry.data = file.read(found.st_size + 1)
-        return entry
-
-
-def _read(
-    root: Path, names: Collection[str] | None = None, excluded: Collection[str] = ()
-) -> dict[str, FileTreeEntry | None]:
-    """Read a directory breadth first, within limits. What is not among `names` is only listed."""
-    expected = defaultdict(set)
-    for name in (*(names or ()), *excluded):
-        for part in (Path(name), *Path(name).parents)[:-1]:
-            expected[posixpath.dirname(part)].add(part.name)
-    found: dict[str, FileTreeEntry | None] = {"": FileTreeEntry(directory=True, mode=0o700)}
-    waiting, room_bytes = [""], 2 * TREE_MAX_BYTES
-    for parent in waiting:
-        guard = _unless_displaced() if parent else nullcontext()
-        with guard, opened(root / parent) as safe, os.scandir(safe) as items:
-            more = NAMES_MAX if names is not None else max(ENTRIES_MAX - len(found), 0) + 2
-            listed = (one.name for one in items if one.name not in expected[parent])
-            for child in sorted({*expected[parent], *islice(listed, more)}):
-                text = os.fsencode(child).decode(errors="replace")
-                name, entry = posixpath.join(parent, text), None
-                is_read = len(found) <= ENTRIES_MAX if names is None else child in expected[parent]
-                with suppress(FileNotFoundError):
-                    if is_read and text == child and not is_within(name, excluded):
-                        entry = _entry(safe / child, name, room_bytes)
-                    found[name] = entry
-                room_bytes -= len(entry.data) if entry else 0
-                waiting += [name] if entry and entry.directory else []
-    return found
-
-
-def _listing(found: Mapping[str, FileTreeEntry | None]) -> dict[str, str]:
-    return {name: fingerprint(entry) for name, entry in found.items() if name}
+    return fingerprint(read_entry(path, "", TREE_MAX_BYTES)).startswith(f"{expected}:")

@@ -29,12 +29,15 @@ from swarmpy.pb.binds_pb2 import (
     PathState,
 )
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
+from swarmpy.runtime.storage.volume_data.syscalls import sync_file_system
 from swarmpy.runtime.storage.volume_tree import descriptor_path
 
 UNFINISHED = ".swarmpy-new-"
 """Starts the name of a path while its content is being written."""
 REPLACED = ".swarmpy-replaced"
 """The directory in a mount point that has its old files while a restore replaces them."""
+SINGLY_SYNCED_MAX = 32
+"""A tree with more entries takes one syncfs, which also waits for the writes of other programs."""
 
 
 @contextmanager
@@ -183,6 +186,7 @@ def write_tree(root: Path, tree: FileTree, mapping: IdMapping = UNMAPPED) -> Non
     All changes go through descriptors, so that no symbolic link can redirect them.
     """
     is_root, children = os.geteuid() == 0, defaultdict(list)
+    is_small = len(tree.entries) <= SINGLY_SYNCED_MAX
     for entry in tree.entries[1:]:
         children[posixpath.dirname(entry.path)].append(entry)
 
@@ -201,7 +205,10 @@ def write_tree(root: Path, tree: FileTree, mapping: IdMapping = UNMAPPED) -> Non
             os.fchmod(descriptor, entry.mode | (0o700 if entry.directory and not is_root else 0))
             if is_root:
                 os.fchown(descriptor, mapping.host_uid(entry.uid), mapping.host_gid(entry.gid))
-            os.fsync(descriptor)
+            if is_small:
+                os.fsync(descriptor)
+            elif not entry.path:  # the root is finished last
+                sync_file_system(descriptor)
         finally:
             os.close(descriptor)
 

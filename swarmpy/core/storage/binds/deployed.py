@@ -58,7 +58,7 @@ def _sources(
     for reference in (one for one in secret_references(task) if one.target):
         secret = find_secret(reference.id)
         if secret is not None and (name := secret.spec.labels.get(PROJECT_FILE_LABEL)):
-            yield reference.target, BindSource(name=name, content=_content(secret, reference))
+            yield reference.target, BindSource(name=name, content=content_of(secret, reference))
     for mount in bind_mounts(task):
         names = [name for name in directories if name != "." and _may_name(name, mount.source)]
         if stack_of(mount.source) == stack:
@@ -66,7 +66,8 @@ def _sources(
         yield from ((mount.target, BindSource(name=name)) for name in names)
 
 
-def _content(secret: Secret, reference: FileReference) -> FileTree:
+def content_of(secret: Secret, reference: FileReference) -> FileTree:
+    """Return the project file or directory that a reference to this secret mounts."""
     if reference.key == DIRECTORY_KEY:
         return parse_directory(secret.spec.entries[DIRECTORY_KEY])
     tree = FileTree()

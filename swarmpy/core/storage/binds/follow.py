@@ -28,7 +28,6 @@ from swarmpy.pb.binds_pb2 import (
     FileTree,
 )
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Secret
 from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, DATA_POLICY_PROJECT, DATA_POLICY_SHARED
 from swarmpy.pb.types_pb2 import FileReference, ProjectFiles
 
@@ -42,7 +41,6 @@ class Follower:
     source: Source
     plan: BindPlan
     state: BindState
-    find_secret: Callable[[str], Secret | None]
     travels: bool = False
 
     @property
@@ -64,7 +62,7 @@ class Follower:
         is_undoing = not source.project.name and self._deployed and self._deployed.has_cache
         return Delivery(
             path=self.path,
-            files=listing(self._tree.entries),
+            files=self._files,
             excluded=self._excluded,
             kinds=self._tree.kinds,
             has_cache=self._is_project or bool(is_undoing),
@@ -114,7 +112,7 @@ class Follower:
         changed = _changed_files(reports)
         if any(old_kinds.get(name) != new_kinds.get(name) for name in changed):
             return True  # such as an edit that was skipped until Git tracked the file
-        old, new = listing(self._deployed_tree.entries), listing(self._tree.entries)
+        old, new = listing(self._deployed_tree.entries), self._files
         differing = {name for name in {*old, *new} if old.get(name) != new.get(name)}
         if self._created:
             return bool(differing)
@@ -258,7 +256,7 @@ class Follower:
 
     @cached_property
     def _deployed_tree(self) -> FileTree | None:
-        secret = self.find_secret(self._deployed.secret.id) if self._deployed else None
+        secret = self.state.find_secret(self._deployed.secret.id) if self._deployed else None
         data = secret.spec.entries.get(DIRECTORY_KEY) if secret else None
         return parse_directory(data) if data else None
 
@@ -270,10 +268,14 @@ class Follower:
             if secret.name == source.uses[0].mount.project.secret.name:
                 return parse_directory(secret.entries.get(DIRECTORY_KEY, b""))
         entries = source.project.content.entries if source.has_local_data or self._deployed else ()
-        return FileTree(
-            entries=[x for x in entries if not is_within(x.path, self._excluded)],
-            kinds=source.project.content.kinds,
-        )
+        wanted = [x for x in entries if not is_within(x.path, self._excluded)]
+        if len(wanted) == len(source.project.content.entries):
+            return source.project.content  # a copy can take 16 MiB
+        return FileTree(entries=wanted, kinds=source.project.content.kinds)
+
+    @cached_property
+    def _files(self) -> dict[str, str]:
+        return listing(self._tree.entries)
 
     @cached_property
     def _excluded(self) -> list[str]:

@@ -5,7 +5,7 @@ therefore stops its tasks from starting, and is not replaced by an empty one.
 """
 
 import shlex
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -23,8 +23,10 @@ from swarmpy.core.model.binds import (
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.storage.binds.absent import has_placeholder, use_placeholder, why_not_created
+from swarmpy.core.storage.binds.deployed import content_of
 from swarmpy.core.storage.binds.devices import locate_devices
 from swarmpy.core.storage.binds.directories import Directory, is_data, recorded
+from swarmpy.core.storage.binds.permissions import are_equivalent, remove_shared_write_bits
 from swarmpy.core.storage.binds.placement import NodeChooser
 from swarmpy.core.storage.binds.resolve import (
     OnNodes,
@@ -86,7 +88,7 @@ def plan_binds(
         with _collecting(errors, source):
             match resolve(source, workloads, state):
                 case Travels():
-                    _add_secret(plan, source)
+                    _add_secret(plan, source, state)
                     if state.holders(source.stable_path):
                         plan.replaced.append(source)
                 case Placeholder():
@@ -161,31 +163,58 @@ def _raise_all(errors: Sequence[SwarmPyError]) -> None:
         raise errors[0]
 
 
-def _add_secret(plan: BindPlan, source: Source) -> None:
+def _add_secret(plan: BindPlan, source: Source, state: BindState) -> None:
     """Replace the mounts of a project file by references to a secret with its content."""
-    tree = source.project.content
     secret = plan.spec.secrets.add(
         name=source.secret_name, labels={PROJECT_FILE_LABEL: source.name}
     )
-    reference, root = FileReference(name=secret.name), tree.entries[0]
-    if is_directory(tree):
-        tree = with_directories(tree, source.mount_points())
+    references = {name: FileReference(name=secret.name) for name in source.workloads}
+    if is_directory(source.project.content):
+        # The modes of a directory are in its secret, so they change for all workloads together.
+        tree = _read_only_copy(plan, source, state, state.references_to(secret.name).keys())
         secret.entries[DIRECTORY_KEY] = tree.SerializeToString(deterministic=True)
-        reference.key = DIRECTORY_KEY
+        for reference in references.values():
+            reference.key = DIRECTORY_KEY
     else:
-        secret.data = root.data
-        reference.uid, reference.gid = root.uid, root.gid
-        reference.mode, reference.no_permissions = root.mode, not root.mode
+        secret.data = source.project.content.entries[0].data
+        for name, reference in references.items():
+            [file] = _read_only_copy(plan, source, state, [name]).entries
+            reference.uid, reference.gid = file.uid, file.gid
+            reference.mode, reference.no_permissions = file.mode, not file.mode
     plan.findings.append(binds.PROJECT_FILE_SENT(source.name, secret=secret.name))
     if source.is_writable:
         warning = binds.PROJECT_FILE_READ_ONLY(source.name)
         if source.can_seed:  # it is marked already
             warning.remedy = f"it becomes writable {binds.WITH_NEXT_UPDATE}"
         plan.findings.append(warning)
-    for _, container, mount in source.uses:
-        reference.target = mount.target
-        container.secrets.append(reference)
+    for name, container, mount in source.uses:
+        references[name].target = mount.target
+        container.secrets.append(references[name])
         container.mounts.remove(mount)
+
+
+def _read_only_copy(
+    plan: BindPlan, source: Source, state: BindState, names: Collection[str]
+) -> FileTree:
+    """Return what these workloads mount: their deployed copy of a source, if it is equivalent.
+
+    A copy that 0.7 has deployed keeps its write bits until all these workloads restart anyway.
+    """
+    tree = with_directories(source.project.content, source.mount_points())
+    references = state.references_to(source.secret_name)
+    # Workloads usually share a version, which is compared only once.
+    versions = {references[name].id: references[name] for name in names if name in references}
+    for reference in versions.values():
+        secret = state.find_secret(reference.id)
+        if secret is None or not are_equivalent(deployed := content_of(secret, reference), tree):
+            continue
+        workloads = workloads_of(plan.spec)
+        remaining = (name for name in names if name in workloads)
+        if all(state.task_restarts_anyway(name, workloads[name].task) for name in remaining):
+            remove_shared_write_bits(deployed)
+        return deployed
+    remove_shared_write_bits(tree)
+    return tree
 
 
 def _add_placeholders(plan: BindPlan, source: Source, state: BindState) -> None:

@@ -1,6 +1,6 @@
 """What is known about a stack's bind sources before a deployment."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -20,11 +20,15 @@ from swarmpy.pb.binds_pb2 import (
     PATH_STATE_UNKNOWN,
     PathState,
 )
-from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.objects_pb2 import Node, Secret, Volume
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
-from swarmpy.pb.types_pb2 import Mount
+from swarmpy.pb.types_pb2 import FileReference, Mount
 
 NAMES_MAX = 5
+_STORED_AS_WRITTEN = (
+    *("image", "command", "args", "environment", "devices"),
+    *("user", "working_dir", "labels", "cap_add", "cap_drop"),
+)
 
 
 @dataclass(frozen=True)
@@ -47,6 +51,7 @@ class BindState:
     """The whole file, if only some of its services are deployed."""
     anonymous_volumes: Sequence[Volume] = ()
     """The rows of the anonymous volumes, which include those that an image declares."""
+    find_secret: Callable[[str], Secret | None] = lambda _id: None
     _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:
@@ -94,8 +99,23 @@ class BindState:
     def restarts_anyway(self, workload: str, new: ContainerSpec) -> bool:
         """Compare only fields that are stored as written, so that True is certain."""
         old = self.deployed_container(workload, new.name)
-        keys = ("image", "command", "args", "environment", "devices")
-        return any(getattr(old, key) != getattr(new, key) for key in keys)
+        return any(getattr(old, key) != getattr(new, key) for key in _STORED_AS_WRITTEN)
+
+    def task_restarts_anyway(self, workload: str, new: TaskSpec) -> bool:
+        """Like `restarts_anyway`, for all containers and the resources of a task."""
+        old = self.deployed.get(workload, TaskSpec())
+        if (old.limits, old.reservations) != (new.limits, new.reservations):
+            return True
+        return any(self.restarts_anyway(workload, one) for one in all_containers(new))
+
+    def references_to(self, secret_name: str) -> dict[str, FileReference]:
+        """Return a reference of each deployed workload that mounts a secret."""
+        return {
+            workload: reference
+            for workload, spec in sorted(self.deployed.items())
+            for reference in secret_references(spec)
+            if reference.target and reference.name == secret_name
+        }
 
     def mounts_in_use(self, workload: str) -> list[Mount]:
         """Return the deployed bind mounts of a workload whose source has existed."""

@@ -17,6 +17,8 @@ ENTRIES_MAX: Final = 5000
 DEPTH_MAX: Final = 64
 PATH_MAX_BYTES: Final = 2048
 ID_MAX: Final = (1 << 32) - 2
+DISK_WAIT_S: Final = 300.0
+"""How long a deployment waits for a connected node that is writing or comparing trees."""
 PLACEHOLDERS: Final = frozenset({".gitkeep", ".keep", ".gitignore", ".DS_Store"})
 """A directory with only such files counts as empty."""
 
@@ -34,9 +36,17 @@ def has_content(tree: FileTree) -> bool:
 
 
 def files_digest(entries: Iterable[FileTreeEntry]) -> str:
-    """Identify the files of a seed, whatever their owners and modes in a checkout."""
-    files = [(one.path, one.data) for one in entries if not one.directory]
-    return hashlib.sha256(repr(files).encode()).hexdigest()[:16]
+    """Identify the files of a seed, whatever their owners and modes in a checkout.
+
+    The result is stored. It is the hash of the `repr` of a list of (path, data), fed in pieces.
+    """
+    digest, separator = hashlib.sha256(b"["), ""
+    for entry in entries:
+        if not entry.directory:
+            digest.update(f"{separator}{(entry.path, entry.data)!r}".encode())
+            separator = ", "
+    digest.update(b"]")
+    return digest.hexdigest()[:16]
 
 
 def with_directories(tree: FileTree, paths: Iterable[str]) -> FileTree:

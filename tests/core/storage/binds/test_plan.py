@@ -88,7 +88,7 @@ class World:
         cluster = ClusterSnapshot(nodes, self.tasks, EMPTY_CONTEXT, 0, self.volumes.get)
         plan = plan_binds(loaded.spec, loaded.bind_sources, state, cluster)
         for source in plan.located:  # these nodes do not report their files
-            Follower(source, plan, state, {}.get).finish([])
+            Follower(source, plan, state).finish([])
         validate_stack(plan.spec)
         return plan
 
