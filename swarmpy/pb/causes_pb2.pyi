@@ -55,6 +55,8 @@ class _CauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Cause.ValueType
     CAUSE_IMAGE_NAME: _Cause.ValueType  # 17
     """the image reference is invalid"""
     CAUSE_IMAGE_PULL: _Cause.ValueType  # 18
+    CAUSE_HIDDEN_IMAGE_FILES: _Cause.ValueType  # 30
+    """an anonymous volume has the files of an earlier image"""
 
 class Cause(_Cause, metaclass=_CauseEnumTypeWrapper): ...
 
@@ -91,4 +93,6 @@ CAUSE_NEVER_PULL: Cause.ValueType  # 16
 CAUSE_IMAGE_NAME: Cause.ValueType  # 17
 """the image reference is invalid"""
 CAUSE_IMAGE_PULL: Cause.ValueType  # 18
+CAUSE_HIDDEN_IMAGE_FILES: Cause.ValueType  # 30
+"""an anonymous volume has the files of an earlier image"""
 Global___Cause: _TypeAlias = Cause  # noqa: Y015
