@@ -92,7 +92,8 @@ async def prepare_images(
     pushed: dict[str, PushedImage] = {}
     private: set[str] = set()
     for build, image in zip(builds, (one.result() for one in pushes), strict=True):
-        name = tags.get(build.image, build.image) if image is None else image.name
+        unbuilt = build.shared_image or build.image
+        name = tags.get(build.image, unbuilt) if image is None else image.name
         replace_image(spec, build.image, name)
         if image is not None:
             pushed[name] = image

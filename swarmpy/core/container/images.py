@@ -48,6 +48,8 @@ class ImageBuild:
     """The service's `build.platforms`."""
     bases: Mapping[str, ImageBuild] = field(default_factory=dict)
     """Context name -> the build of the service whose image it is."""
+    shared_image: str = field(default="", compare=False)
+    """The service's `image`, if that names another build. It is used if this one is not built."""
     keys: frozenset[str] = field(default=frozenset(), compare=False)
     """The keys of its `build` section."""
 

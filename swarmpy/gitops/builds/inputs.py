@@ -68,10 +68,12 @@ def resolve_builds(
         )
     if not source.spec.build:
         for build in (one for one in loaded.builds if not one.is_named):
-            raise InvalidManifest(
-                f"service {build.service} has no image, and {source.name} does not build",
-                remedy=f"add `image`, or build it: {how_to_set(source)} --build",
-            )
+            if not build.shared_image:
+                raise InvalidManifest(
+                    f"service {build.service} has no image, and {source.name} does not build",
+                    remedy=f"add `image`, or build it: {how_to_set(source)} --build",
+                )
+            replace_image(loaded.spec, build.image, build.shared_image)
         return None
     reader, missing = _Reader(source, commit, checkout, loaded.builds), []
     for build in loaded.builds:

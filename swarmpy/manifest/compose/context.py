@@ -49,6 +49,8 @@ class Context:
     elsewhere: DeployedLabels = tuple
     builds: list[ImageBuild] = field(default_factory=list)
     """Images to build before the stack is deployed."""
+    workload_builds: dict[str, range] = field(default_factory=dict)
+    """Service or job -> the indexes in `builds` of those of its containers."""
     build_bases: dict[int, tuple[Reader, Mapping[str, str]]] = field(default_factory=dict)
     """Index in `builds` -> its section, and its contexts that name services, until linked."""
     build_sections: dict[tuple[str, str], Value] = field(default_factory=dict)

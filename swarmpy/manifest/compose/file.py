@@ -42,6 +42,7 @@ from swarmpy.manifest.compose.service.dependencies import (
 )
 from swarmpy.manifest.compose.service.jobs import read_job
 from swarmpy.manifest.compose.service.service import read_service
+from swarmpy.manifest.compose.service.shared_images import separate_builds
 from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.service.volumes_from import Workload, share_mounts
 from swarmpy.manifest.compose.volume_policies import read_stack_backup
@@ -178,6 +179,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         name: Workload(name, job.job if job else spec, sections[name], name not in inactive)
         for name, (spec, job) in loaded.items()
     }
+    separate_builds([*workloads.values(), *(workload for _, workload in jobs)], context)
     added_volumes = share_mounts(workloads, (workload for _, workload in jobs), context)
     propose_gateways(networks, specs.values())
     for name, profiles in inactive.items():

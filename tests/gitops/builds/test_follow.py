@@ -53,6 +53,18 @@ async def test_without_builds_the_image_is_pulled(team):
 
 
 @simulated()
+async def test_without_builds_services_that_share_a_tag_all_pull_it(team):
+    Builders(team)
+    services = (
+        f"{name}: {{build: {{context: app, target: {name}}}, image: 'r.example/web:1'}}"
+        for name in ("web", "worker")
+    )
+    team.push("Add both", f"services: {{{', '.join(services)}}}", app__Dockerfile="1")
+    await team.run(f"{FOLLOW} --no-build")
+    assert set(team.images()) == {"r.example/web:1"}
+
+
+@simulated()
 async def test_a_member_builds_only_while_an_administrator_allows_it(team):
     builders = Builders(team)
     await team.invite("alice")

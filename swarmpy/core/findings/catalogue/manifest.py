@@ -10,6 +10,13 @@ IMAGE_KEPT = note(
     "{service} keeps its image, so a change of {objects} does not reach that image",
     "to build or choose another, use swarmpy stack deploy",
 )
+SHARED_IMAGE_TAG = warning(
+    "SharedImageTag",
+    "the tag {image} names only the build of {service}; the different build of {objects} runs "
+    "under another name",
+    "give each build its own `image`, or none",
+    meaning="Services with different builds have the same `image`. Each runs its own build.",
+)
 UNUSED_VARIABLE = warning(
     "UnusedVariable",
     "stack {stack} stores variables that its files do not use: {objects}",

@@ -55,6 +55,7 @@ def read_service(
             extension.done()
         return read_container(key, section, declarations, context)
 
+    first_build = len(context.builds)
     spec = ServiceSpec(
         name=context.stored_name(name),
         container_name=read_container_name(service),
@@ -77,6 +78,7 @@ def read_service(
     if cron:
         make_job(service, spec)
     read_extension(service, spec, declarations.services, container)
+    context.workload_builds[name] = range(first_build, len(context.builds))
     for key in ("external_links", "profiles", "volumes_from"):
         service.value(key)  # read by file.py
     service.warn_ignored(IGNORED)
