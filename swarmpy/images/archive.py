@@ -1,7 +1,7 @@
 """Reads and writes the archives of `docker save` and `docker load`, in constant memory.
 
 Both image stores write a manifest.json that names the config and the layers. The classic store
-exports plain tar files; the containerd store exports layers as it got them, usually compressed.
+exports plain tar files; the containerd store exports layers as it got them, with gzip or zstd.
 All functions block.
 
 Sources: https://github.com/moby/docker-image-spec/blob/main/spec.md and
@@ -19,15 +19,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any
+lazy from compression import zstd
 
 from swarmpy.core.container.pushed_images import CHUNK_BYTES, CONFIG_MAX_BYTES, parse_config
 from swarmpy.errors import InvalidInput
+from swarmpy.system.magic_numbers import GZIP_MAGIC, MAGIC_BYTES, is_zstd
 
-GZIP_MAGIC = b"\x1f\x8b"
 GZIP_WINDOW = 31
 """The `wbits` with which zlib reads and writes the gzip format."""
 GZIP_LEVEL = 1
-ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 ARCHIVE_END = bytes(2 * tarfile.BLOCKSIZE)
 BLOBS = "blobs/sha256"
 BLOB_NAME = re.compile(rf"{BLOBS}/([0-9a-f]{{64}})")
@@ -76,30 +76,51 @@ class ImageFiles(ABC):
         return self._layers[layer][1]
 
     def max_size(self, layer: str) -> int:
-        """Return a limit for what `read` yields. Compression can add a little to random data."""
-        return self.size(layer) + self.size(layer) // 1000 + 1024
+        """Return a limit for what `read` yields. Raises as `read`.
+
+        A zstd layer is decompressed for that, because its header need not state its size.
+        """
+        size = self.size(layer)
+        if self.has(layer) and is_zstd(self._magic(layer)):
+            size = sum(len(data) for data, _ in self._decompress_zstd(layer))
+        return size + size // 1000 + 1024  # compression can add a little to random data
 
     def read(self, layer: str) -> Iterator[tuple[bytes, int]]:
         """Yield pieces of a layer in gzip format, each with the archive bytes that it stands for.
 
+        A zstd layer is converted, because Engine 20.10 and the nodes of 0.7 cannot read it.
+
         Raises:
-            InvalidInput: the layer is compressed with zstd.
+            InvalidInput: a zstd layer is damaged.
         """
-        file = self._open(self._layers[layer][0])
-        magic = file.read(len(ZSTD_MAGIC))
-        file.seek(0)
-        if magic == ZSTD_MAGIC:
-            raise InvalidInput(
-                f"layer {layer} is compressed with zstd, which is not supported",
-                remedy="build with --output type=image,compression=gzip,force-compression=true, "
-                "or use a registry",
-            )
+        magic = self._magic(layer)
+        pieces = self._decompress_zstd(layer) if is_zstd(magic) else self._as_stored(layer)
         if magic.startswith(GZIP_MAGIC):
-            yield from ((data, len(data)) for data in read_chunks(file))
+            yield from pieces
             return
         compressor = zlib.compressobj(GZIP_LEVEL, wbits=GZIP_WINDOW)
-        yield from ((compressor.compress(data), len(data)) for data in read_chunks(file))
+        yield from ((compressor.compress(data), size) for data, size in pieces)
         yield compressor.flush(), 0
+
+    def _magic(self, layer: str) -> bytes:
+        with self._open(self._layers[layer][0]) as file:
+            return file.read(MAGIC_BYTES)
+
+    def _as_stored(self, layer: str) -> Iterator[tuple[bytes, int]]:
+        return ((data, len(data)) for data in read_chunks(self._open(self._layers[layer][0])))
+
+    def _decompress_zstd(self, layer: str) -> Iterator[tuple[bytes, int]]:
+        with self._open(self._layers[layer][0]) as file, zstd.ZstdFile(file) as plain:
+            position = 0
+            try:
+                while data := plain.read(CHUNK_BYTES):
+                    yield data, file.tell() - position
+                    position = file.tell()
+            except (zstd.ZstdError, EOFError) as error:
+                raise InvalidInput(
+                    f"layer {layer} cannot be decompressed: {error}",
+                    remedy="pull or build the image again",
+                ) from error
 
 
 class ImageArchive(ImageFiles):

@@ -29,7 +29,8 @@ from swarmpy.core.container.pushed_images import (
     split_subject,
 )
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull
-from swarmpy.images.archive import GZIP_MAGIC, GZIP_WINDOW, ImageArchive, read_chunks
+from swarmpy.images.archive import GZIP_WINDOW, ImageArchive, read_chunks
+from swarmpy.system.magic_numbers import GZIP_MAGIC
 
 VERSION = "v1"
 RESERVE_BYTES = 256 << 20

@@ -230,7 +230,7 @@ class VolumeArchiveCalls(Calls):
         node: str = "",
         on_progress: OnProgress | None = None,
     ) -> VolumeArchiveSummary:
-        """Replace a volume's data with an archive from `backup_volume`, or a tar or tar.gz file.
+        """Replace a volume's data with a tar, tar.gz or tar.zst archive, as from `backup_volume`.
 
         The data is replaced atomically, after the whole archive has been verified. The volume's
         tasks are stopped for that and then replaced.

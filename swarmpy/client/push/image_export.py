@@ -100,7 +100,7 @@ class LocalImage:
                     files = await self._export_layout(tag, skipped, cleanup)
                 if files is None:
                     files = await self._export_archive(tag, cleanup)
-                sizes = map(files.max_size, files.config.layers)
+                sizes = await asyncio.to_thread(list, map(files.max_size, files.config.layers))
                 offer = ImageOffer(config=files.config_data, layer_sizes=sizes)
                 if not self.platforms:  # otherwise a later pull may add a better platform
                     await asyncio.to_thread(self._remember, offer, files)

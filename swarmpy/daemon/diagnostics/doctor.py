@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 import shutil
 import socket
 import sys
@@ -61,6 +62,7 @@ from swarmpy.pb.local_pb2 import LOCK_KIND_NONE
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.runtime.docker.client import engine_version
+from swarmpy.runtime.docker.images.pull import ZSTD_ENGINE
 from swarmpy.security.node_identity import StoredIdentity
 
 FREE_BYTES_MIN = 1 << 30
@@ -142,10 +144,16 @@ def _python(settings: Settings) -> Finding:
 
 def _engine(settings: Settings) -> Finding:
     try:
-        return Finding("docker", ok=True, what=engine_version(settings.engine_host))
+        version = engine_version(settings.engine_host)
     except SwarmPyError as error:
         remedy = error.remedy or "start it: systemctl start docker"
         return Finding("docker", ok=False, what=error.message, remedy=remedy)
+    major = re.match(r"docker (\d+)\.", version)
+    if major and int(major[1]) < ZSTD_ENGINE:
+        what = f"{WARNING}{version} cannot pull images whose layers are compressed with zstd"
+        remedy = f"upgrade to Docker Engine {ZSTD_ENGINE} or later"
+        return Finding("docker", ok=True, what=what, remedy=remedy)
+    return Finding("docker", ok=True, what=version)
 
 
 def _disk(settings: Settings) -> Finding:

@@ -6,6 +6,7 @@ import random
 import shutil
 import time
 import tracemalloc
+from compression import zstd
 
 import pytest
 from hypothesis import given
@@ -20,7 +21,7 @@ from swarmpy.images.archive import ImageArchive
 from swarmpy.pb.images_pb2 import ImageOffer, ImageSweep, ImageSweepReport, MissingLayers
 from swarmpy.pb.transaction_pb2 import Changes
 from tests.agent.images.make_golden import GOLDEN, IMAGE, ROW, SUBJECT
-from tests.support.images import FakeImageStore, digest
+from tests.support.images import FakeImageStore, SampleImage, digest
 
 
 @pytest.fixture
@@ -152,3 +153,18 @@ async def test_another_tag_on_the_engine_does_not_replace_an_upload(tmp_path):
 
     assert MissingLayers.FromString(push.sent[0]).layers == IMAGE.digests
     assert list(engine.archives) == [tag]
+
+
+def test_a_zstd_layer_is_stored_as_gzip_although_that_is_larger(tmp_path):
+    def in_frames(layer):
+        skippable = b"\x50\x2a\x4d\x18\x04\0\0\0size"
+        return skippable + zstd.compress(layer[:700]) + skippable + zstd.compress(layer[700:])
+
+    image = SampleImage(random.Random(1).randbytes(100_000) * 30)
+    (tmp_path / "image.tar").write_bytes(image.archive(in_frames))
+    directory, subject = LayerDirectory(tmp_path / "images"), f"shop/{image.content_id}"
+    directory.import_archive(subject, tmp_path / "image.tar")
+
+    stored = directory.layer_path(subject, image.digests[0]).read_bytes()
+    assert gzip.decompress(stored) == image.layers[0]
+    assert len(stored) > 10 * len(in_frames(image.layers[0]))

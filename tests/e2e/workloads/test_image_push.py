@@ -9,6 +9,7 @@ import random
 import re
 import shutil
 from collections.abc import Callable
+from compression import zstd
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from swarmpy import SyncClient
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.command_line import CommandResult
 from tests.e2e.hosts import Host, run
+from tests.support.images import SampleImage
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
@@ -136,6 +138,26 @@ def sent_bytes(result: CommandResult) -> float:
     match = re.search(r"sent ([\d.]+)(B|kB|MB) of", result.stderr)
     assert match, result.stderr
     return float(match[1]) * {"B": 1, "kB": 1000, "MB": MB}[match[2]]
+
+
+def test_an_image_on_a_zstd_base_runs_on_both_engines(site: Site) -> None:
+    if os.environ.get("SWARMPY_TEST_ENGINE") == "system":
+        pytest.skip("the classic image store keeps no compressed layers")
+    base = SampleImage(b"compressed " * 100_000)
+    (site.directory / "base.tar").write_bytes(base.archive(zstd.compress))
+    loaded = site.docker("load", "--input", str(site.directory / "base.tar"))
+    site.docker("tag", loaded.split()[-1], "zstd-base:1")
+    (site.directory / "Dockerfile").write_text(
+        "FROM zstd-base:1\nCOPY --from=swarmpy/hello:1 / /\nCOPY version /version\n"
+        'CMD ["sleep", "1d"]\n'
+    )
+    (site.directory / "compose.yaml").write_text(COMPOSE)
+
+    site.deploy("zstd", stack="zstd")
+    site.docker("save", "--output", str(site.directory / "built.tar"), "shop-web:live")
+    assert zstd.compress(base.layers[0]) in (site.directory / "built.tar").read_bytes()
+    assert site.versions("zstd_web") == ["zstd"] * 3
+    site.run("stack", "rm", "--yes", "zstd")
 
 
 @pytest.mark.parametrize(

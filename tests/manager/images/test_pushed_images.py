@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import random
 import shutil
+from compression import zstd
 from contextlib import AsyncExitStack
 from dataclasses import replace
 
@@ -28,7 +29,6 @@ from swarmpy.errors import (
     StorageFull,
     Unavailable,
 )
-from swarmpy.images.archive import ZSTD_MAGIC
 from swarmpy.manager.dispatcher.assignments import assignments_for
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.images import keeper
@@ -155,7 +155,9 @@ async def swarm(tmp_path, monkeypatch):
         yield swarm
 
 
-@pytest.mark.parametrize("encode", [lambda layer: layer, gzip.compress], ids=["plain", "gzip"])
+@pytest.mark.parametrize(
+    "encode", [bytes, gzip.compress, zstd.compress], ids=["plain", "gzip", "zstd"]
+)
 async def test_only_missing_layers_travel_and_none_through_the_store(swarm, encode):
     first, second = await swarm.push(ONE), await swarm.push(TWO, encode=encode)
 
@@ -405,7 +407,7 @@ async def test_a_task_is_rejected_if_no_copy_is_intact_or_its_node_has_another_p
     [
         (lambda layer: layer[:-1] + b"x", StorageCorrupt, "does not match its digest"),
         (lambda layer: gzip.compress(layer)[:-4], StorageCorrupt, "does not match its digest"),
-        (lambda layer: ZSTD_MAGIC + layer, InvalidInput, "compressed with zstd"),
+        (lambda layer: zstd.compress(layer)[:-4], InvalidInput, "cannot be decompressed"),
     ],
     ids=["changed", "truncated", "zstd"],
 )

@@ -76,6 +76,7 @@ def test_the_engine_gets_more_time_than_the_registry(statuses, limit_s) -> None:
         ({"error": "toomanyrequests: limit reached"}, "wait for the rate limit"),
         ({"errorDetail": {"message": "status: 429 Too Many Requests"}}, "wait for the rate limit"),
         ({"errorDetail": {"message": "write /x: no space left on device"}}, "free disk space"),
+        ({"error": "failed to register layer: invalid tar header"}, "Docker Engine before 23"),
     ],
 )
 def test_the_remedy_fits_the_error(event, remedy) -> None:

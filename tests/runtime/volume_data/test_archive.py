@@ -12,6 +12,7 @@ import stat
 import subprocess
 import tarfile
 import zlib
+from compression import zstd
 from contextlib import suppress
 
 import pytest
@@ -236,9 +237,18 @@ async def test_any_truncation_or_change_is_detected(source, target, compress):
         await assert_refused(target, changed, errors)
 
 
+async def test_a_zstd_archive_is_restored(source, target):
+    (source.root / "file").write_bytes(b"content" * 100)
+    archive = await export(*source.side)
+    await restore(*target.side, zstd.compress(archive[:1000]) + zstd.compress(archive[1000:]))
+    assert describe(target.root) == describe(source.root)
+
+
 @pytest.mark.parametrize(
     ("archive", "error", "message"),
     [
+        (zstd.compress(plain_tar({"a": b""}))[:-1], StorageCorrupt, "truncated"),
+        (zstd.compress(plain_tar({"a": b""})) + b"more data", StorageCorrupt, "its zstd data"),
         (b"", InvalidInput, "the archive is empty"),
         (b"SELECT 1;\n" * 100, InvalidInput, "not a tar archive"),
         (bytes(10240), InvalidInput, "no entries"),

@@ -98,9 +98,9 @@ def restore(
     """Restore a volume's data from a repository, or from an archive.
 
     Without FILE, the newest snapshot is used, and the restore continues if you interrupt the
-    command. FILE comes from swarmpy volume backup, or is any tar or tar.gz file. The data is
-    replaced only after all of it has been verified. The tasks that use the volume are stopped for
-    that and started again.
+    command. FILE comes from swarmpy volume backup, or is any tar, tar.gz or tar.zst file. The
+    data is replaced only after all of it has been verified. The tasks that use the volume are
+    stopped for that and started again.
     """
     if file is None and flags.output is not None:
         _download_output(volume, flags.output, flags)

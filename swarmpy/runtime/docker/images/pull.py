@@ -38,6 +38,8 @@ ENGINE_STALL_S = 600.0
 """The same while the engine unpacks its layers or queues them behind other downloads."""
 PULL_TIMEOUT_S = 7200.0
 POLL_S = 0.2
+ZSTD_ENGINE = 23
+"""The first major version of the engine that can unpack zstd layers."""
 
 _DOWNLOADING = ("Pulling fs layer", "Downloading", "Retrying")
 RATE_LIMIT = re.compile(
@@ -259,6 +261,12 @@ def pull_error(
         return ImageMissing(
             message,
             remedy="build the image for this node's platform, or constrain node.platform.arch",
+        )
+    if "invalid tar header" in reason:
+        return ImageMissing(
+            message,
+            remedy=f"Docker Engine before {ZSTD_ENGINE} cannot pull layers that are compressed "
+            "with zstd: upgrade this node's engine, or use an image with gzip layers",
         )
     remedy = f"check the name, and run {login} if the image is private"
     if credential is not None:

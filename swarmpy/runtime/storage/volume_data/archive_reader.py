@@ -1,4 +1,4 @@
-"""Unpacks a volume archive, or a plain ustar, pax or GNU tar archive; either may be gzipped.
+"""Unpacks a volume archive, or a plain ustar, pax or GNU tar archive, also with gzip or zstd.
 
 The standard library's tarfile takes some damaged headers for the end of the archive, and reads
 extended headers of any size into memory. This reader reports both.
@@ -11,6 +11,7 @@ import re
 import stat
 import zlib
 from collections.abc import Callable, Iterator
+lazy from compression import zstd
 
 from swarmpy.core.storage.volumes.archive import MARKER, TRAILER_BYTES, VERSION, trailer
 from swarmpy.errors import InvalidInput, StorageCorrupt
@@ -23,6 +24,7 @@ from swarmpy.runtime.storage.volume_data.archive_writer import (
 )
 from swarmpy.runtime.storage.volume_data.entry import HARD_LINK, Entry, Totals, UnsafePath, quoted
 from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, set_metadata
+from swarmpy.system.magic_numbers import GZIP_MAGIC, is_zstd
 
 type ReadSome = Callable[[int], bytes | memoryview]
 """Returns at most that many bytes, and none only at the end."""
@@ -37,7 +39,7 @@ _KINDS = {flag: kind for kind, flag in TYPE_FLAGS.items()} | dict.fromkeys(
     (b"\0", b"7", b"S"), stat.S_IFREG
 )
 _GNU_LONG_NAMES = {b"L": b"path", b"K": b"linkpath"}
-_COMPRESSORS = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ\0": "xz", b"BZh9": "bzip2"}
+_COMPRESSORS = {b"\xfd7zXZ\0": "xz", b"BZh9": "bzip2"}
 _LINUX_XATTR_NAMESPACES = (b"user.", b"trusted.", b"security.", b"system.", b"btrfs.")
 _APPLE_RECORDS = (XATTR_PREFIX + b"com.apple.", b"LIBARCHIVE.xattr.com.apple.")
 _TIME = re.compile(rb"(-?)(\d{1,18})(?:\.(\d*))?")
@@ -58,6 +60,8 @@ def read_archive(read_some: ReadSome, writer: TreeWriter, totals: Totals) -> Non
         raise StorageCorrupt("the archive is truncated", remedy=_REMEDY) from None
     except (gzip.BadGzipFile, zlib.error) as error:
         raise _damaged(f"its gzip data is invalid ({error})") from None
+    except zstd.ZstdError as error:
+        raise _damaged(f"its zstd data cannot be decompressed ({error})") from None
     except UnsafePath as error:
         raise InvalidInput(
             f"the archive has an entry that is not allowed: {error}",
@@ -90,20 +94,22 @@ class _Peeked:
 
 def _decompressed(read_some: ReadSome) -> ReadSome:
     source = _Peeked(read_some)
-    if source.head.startswith(b"\x1f\x8b"):
+    if source.head.startswith(GZIP_MAGIC):
         source = _Peeked(gzip.GzipFile(fileobj=source, mode="rb").read)  # type: ignore[call-overload]
+    elif is_zstd(source.head):
+        source = _Peeked(zstd.ZstdFile(source).read)
     head = source.head
     if head == _ZERO_BLOCK or _has_valid_checksum(head) or head[257:262] == b"ustar":
         return source.read_some
     for magic, program in _COMPRESSORS.items():
         if head.startswith(magic):
             raise InvalidInput(
-                f"the archive is compressed with {program}, but only gzip is supported",
+                f"the archive is compressed with {program}, but only gzip and zstd are supported",
                 remedy=f"{program} -dc FILE | swarmpy volume restore VOLUME -",
             )
     raise InvalidInput(
         "the input is not a tar archive" if head else "the archive is empty",
-        remedy="use a file from swarmpy volume backup, or a tar or tar.gz file",
+        remedy="use a file from swarmpy volume backup, or a tar, tar.gz or tar.zst file",
     )
 
 
@@ -375,7 +381,7 @@ class _Reader:
             table, has_more = block[:504], block[504]
 
     def _verify_end(self) -> None:
-        """Check what follows the first zero block. Reading it all also verifies gzip's CRC."""
+        """Check what follows the first zero block. That also verifies the decompression."""
         if self._read(BLOCK_BYTES) != _ZERO_BLOCK:
             raise _damaged(f"data follows its end marker at byte {self._offset - BLOCK_BYTES}")
         expected, rest = trailer(self._checksum.hexdigest()), _Peeked(self._read_some)
