@@ -11,13 +11,14 @@ from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.watch.wait import Asked
+from swarmpy.core.findings.catalogue.images import HIDDEN_IMAGE_FILES
 from swarmpy.core.findings.catalogue.traffic import NOT_LISTENING
 from swarmpy.core.findings.causes import cause_in, warnings_of
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
-from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING
+from swarmpy.pb.causes_pb2 import CAUSE_HIDDEN_IMAGE_FILES, CAUSE_NOT_LISTENING
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_INCONCLUSIVE,
@@ -156,6 +157,8 @@ def _warn_of_task(name: str, warnings: Iterable[str]) -> None:
     for text in warnings:
         if cause_in(text) == CAUSE_NOT_LISTENING:
             show_finding(NOT_LISTENING(name, reason_text=text))
+        elif cause_in(text) == CAUSE_HIDDEN_IMAGE_FILES:
+            show_finding(HIDDEN_IMAGE_FILES(name, reason_text=text))
         elif not text.startswith(PROCESS.warning_prefix):
             render.warn(f"{name}: {text}")
 

@@ -21,6 +21,7 @@ from docker.errors import APIError, ImageNotFound, NotFound
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
 from swarmpy.core.container.unsupported import DOCKER
+from swarmpy.core.findings.causes import cause_in, coded
 from swarmpy.core.model.binds import (
     TIMEZONE_PATH,
     bind_mounts,
@@ -43,6 +44,7 @@ from swarmpy.runtime.docker.anonymous_volumes.engine import (
     mount_inherited,
     volumes_of,
 )
+from swarmpy.runtime.docker.anonymous_volumes.hidden_files import HiddenFiles
 from swarmpy.runtime.docker.anonymous_volumes.records import (
     INHERITED_LABEL,
     RecordFile,
@@ -247,6 +249,7 @@ class Containers:
         self.anonymous_volumes = AnonymousVolumes(
             self._volume_engine, RecordFile(directory / "anonymous-volumes.json"), clock
         )
+        self._hidden_files = HiddenFiles(engine, node_id)
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
         self._copies = directory / "copies.v1"
@@ -639,7 +642,10 @@ class Containers:
             task, name, targets, dependencies.concurrent_task_ids
         ) as inherited:
             mount_inherited(plan.body, inherited.volumes)
-            return await self._reuse_or_create(task, name, plan, inherited.warnings)
+            warnings = list(inherited.warnings)
+            if not task.reuses.task_id:  # a kept container has had this image and these volumes
+                warnings += await self._hidden_files.warnings(plan.body["Image"], inherited.volumes)
+            return await self._reuse_or_create(task, name, plan, warnings)
 
     async def _reuse_or_create(
         self, task: Task, name: str, plan: ContainerPlan, warnings: list[str]
@@ -701,7 +707,9 @@ class Containers:
             (await self._container_ids()).setdefault(task.id, {})[name] = created_id
         if warnings:
             log.warning("engine_warning", task=task.id, container=name, warnings=warnings)
-            self._warnings[task.id, name] = tuple(text[:WARNING_MAX_CHARS] for text in warnings)
+            self._warnings[task.id, name] = tuple(
+                coded(cause_in(text), text[:WARNING_MAX_CHARS]) for text in warnings
+            )
         return created_id
 
     async def _wait_until_removed(self, container_id: str) -> None:

@@ -1,6 +1,6 @@
 """Findings about new images that start on existing data."""
 
-from swarmpy.core.findings.finding import note, risk
+from swarmpy.core.findings.finding import note, risk, warning
 
 _STATE_POLICY = (
     "to decide for every deployment, set the service's pull_policy to always or to missing"
@@ -36,4 +36,11 @@ MAJOR_VERSION_CHANGED = risk(
     "{object} gets the image {image}, but its data is from PostgreSQL {previous}, and no other "
     "major version can open it",
     "keep version {previous}, or move the data to a new volume with pg_dumpall or pg_upgrade",
+)
+HIDDEN_IMAGE_FILES = warning(
+    "HiddenImageFiles",
+    "{object}: {reason_text}",
+    "to run the image's files, remove that volume from the service, or have its entrypoint update "
+    "them, as with npm ci",
+    meaning="An anonymous volume still has the files of the image that first filled it.",
 )
