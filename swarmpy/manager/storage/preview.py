@@ -31,7 +31,7 @@ from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.backups.stack_policy import with_stack_policy
 from swarmpy.core.storage.changes import DataChange, data_warnings
-from swarmpy.core.storage.host_paths import Workload, locate_paths, path_uses
+from swarmpy.core.storage.host_paths import PathState, Workload, locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
 from swarmpy.core.storage.other_stacks import (
     shared_export_errors,
@@ -187,9 +187,14 @@ class Preview:
         own = map(self._workload, self._after.values())
         is_enabled = state.nodes and ties_host_paths(view)
         workloads = [*others, *own] if is_enabled else []
-        self._path_state = replace(state, workloads=workloads, find_volume=self.find)
+        self._stored_path_state = replace(state, workloads=workloads)
         self._paths = locate_paths(self._path_state, self._survey)
         self._rows.update((key, row) for row in self._paths for key in lookup_keys(row))
+
+    @property
+    def _path_state(self) -> PathState:
+        """It is not stored, because that cycle would keep the spec's files in memory."""
+        return replace(self._stored_path_state, find_volume=self.find)
 
     def apply_backup_settings(self, spec: StackSpec, all_stacks: Callable[[], list[Stack]]) -> None:
         """Predict the policies of undeclared data, given the stacks after the deployment.

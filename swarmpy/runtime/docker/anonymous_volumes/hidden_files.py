@@ -108,7 +108,9 @@ class HiddenFiles:
             if response.status_code == 404:
                 raise NotFound(path)
             response.raise_for_status()
-            yield cleanup.enter_context(tarfile.open(fileobj=response.raw, mode="r|", stream=True))
+            # With `stream`, it keeps no list of the members.
+            with tarfile.open(fileobj=response.raw, mode="r|", stream=True) as archive:  # type: ignore[call-overload]
+                yield archive
 
     def _remove_probe(self, client: APIClient) -> None:
         with suppress(NotFound):

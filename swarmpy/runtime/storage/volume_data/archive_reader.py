@@ -97,7 +97,7 @@ def _decompressed(read_some: ReadSome) -> ReadSome:
     if source.head.startswith(GZIP_MAGIC):
         source = _Peeked(gzip.GzipFile(fileobj=source, mode="rb").read)  # type: ignore[call-overload]
     elif is_zstd(source.head):
-        source = _Peeked(zstd.ZstdFile(source).read)
+        source = _Peeked(zstd.ZstdFile(source).read)  # type: ignore[call-overload]
     head = source.head
     if head == _ZERO_BLOCK or _has_valid_checksum(head) or head[257:262] == b"ustar":
         return source.read_some
