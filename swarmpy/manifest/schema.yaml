@@ -12,7 +12,7 @@ services open{} - The stack's services: &service
         version: integer - Pins this version.
         update: enum(roll,live) - Whether new content starts a rolling update or replaces the file in place.
     secrets open[] - Secrets to mount: *reference
-    x-swarmpy open - SwarmPy's settings for this container: &container_extension
+    x-swarmpy closed - SwarmPy's settings for this container: &container_extension
       data: enum(local,shared,disposable,project){} - The data policy for each mount path in the container.
       pushed_image: text - Written by stack export. The name in the swarm of an image that is given by its name on a node's engine, swarmpy.invalid/NAME. It is ignored for any other image.
       environment_from closed[] - Variables from configs and secrets:
