@@ -4,18 +4,16 @@ They are verified against the trusted roots, so they follow a CA rotation as cer
 signed text is ASCII, so a token's signature can never be valid for a certificate.
 """
 
-import base64
-import json
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, utils
+from cryptography.hazmat.primitives.asymmetric import ec
+lazy from joserfc import jwt
+lazy from joserfc.errors import JoseError
+lazy from joserfc.jwk import ECKey
 
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import PermissionDenied
@@ -25,10 +23,7 @@ from swarmpy.security.trust import issuer_name, issuer_of
 ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 API_AUDIENCES: Final = (ISSUER, "https://kubernetes.default.svc")
 """The Kubernetes API accepts tokens for these audiences. The first is the default."""
-_FORMAT: Final = re.compile(r"([\w-]{1,256}\.[\w-]{1,16384})\.([\w-]{86})", re.ASCII)
-_COORDINATE_BYTES: Final = 32
-_ALGORITHM: Final = ec.ECDSA(hashes.SHA256())
-_read_key = lru_cache(maxsize=2)(read_key)
+_ALGORITHM: Final = "ES256"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +44,7 @@ class Claims:
 
 
 def sign_token(claims: Claims, ca_certificate_pem: bytes, ca_key_pem: bytes) -> str:
-    header = {"alg": "ES256", "kid": issuer_of(ca_certificate_pem), "typ": "JWT"}
+    header = {"alg": _ALGORITHM, "kid": issuer_of(ca_certificate_pem), "typ": "JWT"}
     private: dict[str, Any] = {
         "namespace": claims.namespace,
         "serviceaccount": {"name": claims.account_name, "uid": claims.account_id},
@@ -65,11 +60,7 @@ def sign_token(claims: Claims, ca_certificate_pem: bytes, ca_key_pem: bytes) -> 
         "kubernetes.io": private,
         "sub": f"{USER_PREFIX}{claims.namespace}:{claims.account_name}",
     }
-    text = ".".join(
-        _encode(json.dumps(part, separators=(",", ":")).encode()) for part in (header, payload)
-    )
-    numbers = utils.decode_dss_signature(_read_key(ca_key_pem).sign(text.encode(), _ALGORITHM))
-    return f"{text}.{_encode(b''.join(number.to_bytes(_COORDINATE_BYTES) for number in numbers))}"
+    return jwt.encode(header, payload, _signing_key(ca_key_pem), [_ALGORITHM])
 
 
 def verify_token(
@@ -77,16 +68,12 @@ def verify_token(
 ) -> tuple[Claims, str]:
     """Return the claims of a token for one of `audiences`, and the name of the CA that signed it.
 
-    Nothing in a token is parsed before its signature is verified, and its header is never used.
+    The token's header chooses neither the algorithm nor the key.
 
     Raises:
         PermissionDenied: it is malformed, forged, expired or for another audience.
     """
-    parts = _FORMAT.fullmatch(token)
-    issuer = "" if parts is None else _signer(parts[1], _decode(parts[2]), roots_pem)
-    if parts is None or not issuer:
-        raise PermissionDenied("the bearer token was not issued by this swarm's current CA")
-    payload = json.loads(_decode(parts[1].partition(".")[2]))
+    payload, issuer = _verified_payload(token, roots_pem)
     private = payload["kubernetes.io"]
     claims = Claims(
         id=payload["jti"],
@@ -106,29 +93,26 @@ def verify_token(
     return claims, issuer
 
 
-def _signer(text: str, signature: bytes, roots_pem: bytes) -> str:
-    """Return the name of the root that made a signature, or "" if none did."""
-    halves = signature[:_COORDINATE_BYTES], signature[_COORDINATE_BYTES:]
-    der = utils.encode_dss_signature(*map(int.from_bytes, halves))
+def _verified_payload(token: str, roots_pem: bytes) -> tuple[dict[str, Any], str]:
+    """Return a token's payload, and the name of its signing root. Raises PermissionDenied."""
     for name, key in _public_keys(roots_pem):
         try:
-            key.verify(der, text.encode(), _ALGORITHM)
-        except InvalidSignature:
+            return jwt.decode(token, key, [_ALGORITHM]).claims, name
+        except JoseError, ValueError, TypeError:  # the last two come from malformed headers
             continue
-        return name
-    return ""
+    raise PermissionDenied("the bearer token was not issued by this swarm's current CA")
 
 
 @lru_cache(maxsize=2)
-def _public_keys(roots_pem: bytes) -> list[tuple[str, ec.EllipticCurvePublicKey]]:
-    roots = x509.load_pem_x509_certificates(roots_pem)
-    keys = ((issuer_name(root), root.public_key()) for root in roots)
-    return [(name, key) for name, key in keys if isinstance(key, ec.EllipticCurvePublicKey)]
+def _signing_key(ca_key_pem: bytes) -> ECKey:
+    return ECKey.import_key(read_key(ca_key_pem))
 
 
-def _encode(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-def _decode(text: str) -> bytes:
-    return base64.urlsafe_b64decode(text + "==")
+@lru_cache(maxsize=2)
+def _public_keys(roots_pem: bytes) -> list[tuple[str, ECKey]]:
+    found = []
+    for root in x509.load_pem_x509_certificates(roots_pem):
+        key = root.public_key()
+        if isinstance(key, ec.EllipticCurvePublicKey):
+            found.append((issuer_name(root), ECKey.import_key(key)))
+    return found
