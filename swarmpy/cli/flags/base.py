@@ -13,7 +13,7 @@ import typer
 
 from swarmpy.cli.flags.parse import duration_s, variables
 from swarmpy.cli.output.messages import warn
-from swarmpy.cli.output.table import Template
+lazy from swarmpy.cli.output.template import Template
 
 
 def parse_choice[T](choices: Mapping[str, T], text: str, option: str) -> T:

@@ -3,8 +3,6 @@
 A table can have tens of thousands of rows, so the only work per cell is measuring and padding.
 """
 
-import json
-import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,7 +10,7 @@ from typing import Any
 
 import typer
 
-from swarmpy.cli.output.messages import escape_controls, escape_text, write
+from swarmpy.cli.output.messages import escape_controls, write
 
 GAP = "   "
 """Space between columns, as in kubectl."""
@@ -55,8 +53,6 @@ COLUMN_ALIASES = {
 }
 """Alternative column name, mostly Docker's -> header. Used if no header has the given name."""
 
-_FIELD = re.compile(r"\{\{\s*(json)?\s*\.([\w.]*)\s*\}\}")
-
 
 @dataclass(frozen=True, slots=True)
 class Fields[R]:
@@ -73,14 +69,7 @@ class Fields[R]:
         headers = {header.lower(): header for header in self.columns}
         if header := headers.get(wanted) or headers.get(COLUMN_ALIASES.get(wanted, "")):
             return self.columns[header](self.row).removesuffix(" *").strip(" \\_")
-        found = self.to_plain(self.row)
-        for part in name.split(".") if name else ():
-            if not isinstance(found, Mapping):
-                return None
-            found = {_normalize_name(key): value for key, value in found.items()}.get(
-                _normalize_name(part)
-            )
-        return found
+        return field_of(self.to_plain(self.row), name.split(".") if name else ())
 
     def matches(self, key: str, value: str) -> bool:
         """Return whether the row passes one filter. `name` matches by substring."""
@@ -94,6 +83,16 @@ class Fields[R]:
             raise typer.BadParameter(f"invalid filter key {key!r}: expected one of {known}, label")
         text = str(found).lower()
         return value.lower() in text if key == "name" else text.startswith(value.lower())
+
+
+def field_of(found: Any, path: Sequence[str]) -> Any:
+    """Return a nested field of plain values, or None. Case, `_` and `-` in names are ignored."""
+    for name in path:
+        if not isinstance(found, Mapping):
+            return None
+        by_name = {_normalize_name(key): value for key, value in found.items()}
+        found = by_name.get(_normalize_name(name))
+    return found
 
 
 def _normalize_name(name: str) -> str:
@@ -121,46 +120,6 @@ def matches_filters(row: Fields[Any], filters: Sequence[str]) -> bool:
             )
         wanted.setdefault(key, []).append(value)
     return all(any(row.matches(key, value) for value in values) for key, values in wanted.items())
-
-
-@dataclass(frozen=True, slots=True)
-class Template:
-    """A --format template that yields one line per row: `{{.Name}} {{json .Spec.Labels}}`.
-
-    No other Go template syntax is supported.
-
-    Source: https://docs.docker.com/engine/cli/formatting/
-    """
-
-    text: str
-    is_table: bool
-    """The template starts with "table": tab-separated fields are aligned under headers."""
-
-    @classmethod
-    def parse(cls, text: str) -> Template:
-        """Parse a template. Raises typer.BadParameter."""
-        body = text.replace("\\t", "\t").replace("\\n", "\n").removeprefix("table ")
-        if "{{" in _FIELD.sub("", body) or "{{" not in body:
-            raise typer.BadParameter(
-                f"invalid format {text!r}: expected table, json, yaml or a template such as "
-                "'{{.Name}} {{.Image}}' or '{{json .}}'"
-            )
-        return cls(body, is_table=text.startswith("table "))
-
-    def fill(self, row: Fields[Any]) -> str:
-        """Render the template for one row. Values are escaped, unless they are written as JSON."""
-
-        def substitute(match: re.Match[str]) -> str:
-            found = row.value(match[2])
-            if match[1] or not isinstance(found, str):
-                return json.dumps(found, ensure_ascii=False)
-            return escape_text(found)
-
-        return _FIELD.sub(substitute, self.text)
-
-    def headers(self) -> str:
-        """Return the header line."""
-        return _FIELD.sub(lambda match: match[2].rpartition(".")[2].upper(), self.text)
 
 
 def format_size(size_bytes: float) -> str:

@@ -20,7 +20,8 @@ import swarmpy.cli
 from swarmpy.cli.flags.base import Format
 from swarmpy.cli.main import app
 from swarmpy.cli.output import render
-from swarmpy.cli.output.table import Fields, Template, align_rows
+from swarmpy.cli.output.table import Fields, align_rows
+from swarmpy.cli.output.template import Template
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_PENDING, TASK_STATE_RUNNING
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from tests.manager.kubernetes.swarm import migrated

@@ -29,6 +29,20 @@ def shop(run: Run) -> Run:
         ),
         ("{{json .Spec.Labels}}", '{"tier": "back"}\n{"tier": "front"}\n'),
         ("{{.Spec.Labels.tier}}", "back\nfront\n"),
+        ("{{.Spec.Labels}} {{.Unknown}}", '{"tier": "back"} null\n{"tier": "front"} null\n'),
+        ('{{index .Spec.Labels "tier" | upper}}{{index .Spec.Labels "x"}}', "BACK\nFRONT\n"),
+        ('{{if eq .Name "shop_db"}}{{.Replicas}}{{else}}-{{end}}', "2/2\n-\n"),
+        ("{{range $k, $v := .Spec.Labels}}{{$k}}={{$v}}{{end}}", "tier=back\ntier=front\n"),
+        (
+            "{{range .Spec.Task.Containers}}{{.Name}} {{$.Replicas}}{{end}}",
+            "main 2/2\n" * 2,
+        ),
+        ("{{(index .Spec.Task.Containers 0).Name}} {{len .Spec.Task.Containers}}", "main 1\n" * 2),
+        ('{{join (split .Name "_") "/"}}{{range .Unknown}}x{{end}}', "shop/db\nshop/web\n"),
+        (
+            r'table {{truncate .Name 4}}\t{{printf "%.3s" .Mode}}',
+            "NAME  MODE\nshop  rep\nshop  rep\n",
+        ),
     ],
 )
 def test_a_template_prints_one_line_per_row(shop: Run, template: str, printed: str) -> None:
@@ -75,7 +89,9 @@ def test_inspect_accepts_a_template(shop: Run) -> None:
     ("args", "hint"),
     [
         (["--format", "csv"], "expected table, json, yaml"),
-        (["--format", "{{range .Ports}}x{{end}}"], "{{json .}}"),
+        (["--format", "{{range .Ports}}x"], "the block is not closed"),
+        (["--format", "{{Name}}"], "unknown function Name"),
+        (["--format", "{{upper .Spec}}"], "found a map, expected a string"),
         (["--filter", "web"], "such as name=web"),
         (["--filter", "colour=red"], "expected one of id, name, mode"),
     ],

@@ -41,7 +41,7 @@ type _Scope = ChainMap[str, Value]
 
 def evaluate(nodes: Sequence[Node], context: Struct, functions: Functions) -> str:
     """Return the output of a template. Raises InvalidInput, or what one of `functions` raises."""
-    return _Evaluator(functions, is_check=False).run(nodes, context)
+    return Evaluator(_with_builtins(functions)).run(nodes, context)
 
 
 def check(nodes: Sequence[Node], sample: Struct, functions: Functions) -> None:
@@ -50,22 +50,37 @@ def check(nodes: Sequence[Node], sample: Struct, functions: Functions) -> None:
     Raises:
         InvalidInput: for an unknown name, a wrong number of arguments, or a wrong type.
     """
-    _Evaluator(functions, is_check=True).run(nodes, sample)
+    Evaluator(_with_builtins(functions), is_check=True).run(nodes, sample)
 
 
-class _Evaluator:
-    def __init__(self, functions: Functions, *, is_check: bool) -> None:
-        self._functions = {
-            **BUILTINS,
-            **{name: _string_function(function) for name, function in functions.items()},
-        }
+def _with_builtins(functions: Functions) -> Mapping[str, Builtin]:
+    added = {name: _string_function(function) for name, function in functions.items()}
+    return {**BUILTINS, **added}
+
+
+class Evaluator:
+    """Runs one template once. For other kinds of data, override `select` and `text_of`."""
+
+    def __init__(self, functions: Mapping[str, Builtin], *, is_check: bool = False) -> None:
+        self._functions = functions
         self._is_check = is_check
         self._output: list[str] = []
         self._steps = self._processed_chars = self._output_chars = 0
 
-    def run(self, nodes: Sequence[Node], context: Struct) -> str:
+    def run(self, nodes: Sequence[Node], context: Value) -> str:
+        """Return the output. Raises InvalidInput."""
         self._run_nodes(nodes, ChainMap({".": context, "$": context}))
         return "".join(self._output)
+
+    def select(self, value: Value, fields: Sequence[str]) -> Value:
+        """Return what a chain of fields, such as `.Task.Slot`, refers to."""
+        for name in fields:
+            value = self._field(value, name)
+        return value
+
+    def text_of(self, value: Value) -> str:
+        """Return what an action prints for its result."""
+        return to_text(value)
 
     def _run_nodes(self, nodes: Sequence[Node], scope: _Scope) -> None:
         for node in nodes:
@@ -80,13 +95,13 @@ class _Evaluator:
                     if node.variables:
                         _assign(node, [value], scope)
                     else:
-                        self._write(to_text(value))
+                        self._write(self.text_of(value))
 
     def _run_block(self, block: Block, scope: _Scope) -> None:
         value = self._pipeline(block.head.pipeline, scope)
         _assign(block.head, [value, value], scope)
         if block.keyword == "range":
-            entries = sorted(require(value, dict).items())
+            entries = _entries(value)
             for key, item in [("", "")] if self._is_check else entries:
                 self._step()
                 _assign(block.head, [key, item], scope)
@@ -173,9 +188,7 @@ class _Evaluator:
             value = _scope_of(operand.base, scope)[operand.base]
         else:
             value = self._pipeline(operand.base, scope)
-        for name in operand.fields:
-            value = self._field(value, name)
-        return value
+        return self.select(value, operand.fields)
 
     def _field(self, value: Value, name: str) -> Value:
         if isinstance(value, Struct):
@@ -190,7 +203,17 @@ class _Evaluator:
             )
         if name not in value and not self._is_check:
             raise DataError(f"the map has no key {name}", f'that key, or index MAP "{name}"')
-        return value.get(name, "")
+        found: Value = value.get(name, "")
+        return found
+
+
+def _entries(value: Value) -> Sequence[tuple[Value, Value]]:
+    """Return the keys and items that `range` visits."""
+    if value is None:
+        return []
+    if isinstance(value, list):
+        return list(enumerate(value))
+    return sorted(require(value, dict).items())
 
 
 def _string_function(function: Callable[[str], str]) -> Builtin:

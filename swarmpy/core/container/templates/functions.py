@@ -22,7 +22,8 @@ class Struct:
     fields: Mapping[str, Value]
 
 
-type Value = str | int | bool | dict[str, str] | Struct
+type Value = str | int | bool | dict[str, Any] | Struct | float | list[Any] | None
+"""The last three occur only in the output of commands, whose maps and lists can be nested."""
 
 
 class EvaluationError(Exception):
@@ -40,7 +41,15 @@ class DataError(EvaluationError):
 MAX_SEPARATOR_CHARS = 10_000
 """Bounds the result of one call of `join`, which repeats its separator."""
 
-_TYPE_NAMES = {str: "a string", int: "an integer", bool: "a boolean", dict: "a map"}
+_TYPE_NAMES = {
+    str: "a string",
+    int: "an integer",
+    bool: "a boolean",
+    dict: "a map",
+    float: "a number",
+    list: "a list",
+    type(None): "no value",
+}
 _VERB = re.compile(r"%([-0]*)([0-9]{0,4})(?:\.([0-9]{1,4}))?(.?)", re.DOTALL)
 _VERBS = {str: "svqx", int: "dvx", bool: "tv", dict: "vs"}
 _HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
@@ -86,7 +95,7 @@ def _eq(left: Value, *candidates: Value) -> bool:
 
 
 def _len(value: Value) -> int:
-    return len(value.encode() if isinstance(value, str) else require(value, str, dict))
+    return len(value.encode() if isinstance(value, str) else require(value, str, dict, list))
 
 
 def _index(mapping: Value, key: Value) -> str:
@@ -146,7 +155,7 @@ def _printf(template: Value, *values: Value) -> str:
 
 
 def _format(value: Value, letter: str, precision: str | None) -> str:
-    text, letters = to_text(value), _VERBS[type(value)]
+    text, letters = to_text(value), _VERBS.get(type(value), "v")
     if not letter or letter not in letters:
         raise EvaluationError(
             f"unsupported printf verb for {type_name(value)}",
