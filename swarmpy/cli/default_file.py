@@ -10,9 +10,10 @@ from pathlib import Path
 
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest import DEFAULT_FILES
+lazy from swarmpy.manifest.text_file import read_text
 
 _SELECTS_PROJECT = re.compile(
-    rb"^[ \t]*(?:export[ \t]+)?(COMPOSE_FILE|COMPOSE_PROJECT_NAME)[ \t]*[=:]", re.MULTILINE
+    r"^[ \t]*(?:export[ \t]+)?(COMPOSE_FILE|COMPOSE_PROJECT_NAME)[ \t]*[=:]", re.MULTILINE
 )
 
 
@@ -71,10 +72,10 @@ def _obstacle(path: Path) -> str:
     # In the remaining cases, Compose would use other files or another project's name.
     if os.environ.get("COMPOSE_FILE"):
         return "COMPOSE_FILE is set"
-    with suppress(OSError):
+    with suppress(OSError, InvalidInput):
         dotenv = Path(".env")
-        if dotenv.is_file() and (found := _SELECTS_PROJECT.search(dotenv.read_bytes())):
-            return f".env in this directory sets {found[1].decode()}"
+        if dotenv.is_file() and (found := _SELECTS_PROJECT.search(read_text(dotenv, strict=False))):
+            return f".env in this directory sets {found[1]}"
     return ""
 
 

@@ -12,6 +12,7 @@ from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.interfaces.clock import Clock
+from swarmpy.manifest.text_file import decode_text
 from swarmpy.pb.access_pb2 import AccessQuestion
 
 type Json = dict[str, Any]
@@ -63,10 +64,7 @@ class Params:
             raise InvalidInput(f"invalid parameter {name!r}: expected Base64") from None
 
     def text_content(self, name: str, default: str | None = None) -> str:
-        try:
-            return self.content(name, default).decode("utf-8-sig")
-        except UnicodeDecodeError:
-            raise InvalidInput(f"invalid parameter {name!r}: expected UTF-8 text") from None
+        return decode_text(self.content(name, default), name)
 
     def mapping(self, name: str) -> dict[str, str]:
         value = self.values.get(name, {})

@@ -133,7 +133,7 @@ def _texts(directory: Path) -> Iterator[tuple[str, str]]:
             if (size_bytes := size_bytes + len(data)) > INPUT_MAX_BYTES:
                 what = f"the manifests together are larger than {INPUT_MAX_BYTES >> 20} MiB"
                 raise InvalidManifest(f"{name}: {what}", remedy="split the stack")
-            yield name, decode_text(data, name, strict=True)
+            yield name, decode_text(data, name)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.manifest.interpolate import Expander, InterpolationError
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems, printable
+from swarmpy.manifest.text_file import require_unicode
 from swarmpy.manifest.tree import SourcePosition
 
 _BLANKS = " \t\v\f\r\x85\xa0"
@@ -115,7 +116,7 @@ def merge_dotenv(old: str, new: str, removed: Collection[str]) -> str:
         else:
             later.add(one.name)
             after += f"\n{line}"
-    return before + _normalized(new) + after
+    return before + normalized(new) + after
 
 
 def layered(*layers: Mapping[str, str]) -> Mapping[str, str]:
@@ -130,7 +131,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
         InvalidManifest: a line has no name.
     """
     values: dict[str, str | None] = {}
-    for number, raw_line in enumerate(_normalized(text).split("\n"), 1):
+    for number, raw_line in enumerate(normalized(text).split("\n"), 1):
         line = raw_line.removesuffix("\r").lstrip(_WHITESPACE)
         if not line or line.startswith("#"):
             continue
@@ -142,7 +143,7 @@ def read_raw(text: str, file: str) -> dict[str, str | None]:
 
 
 def _parse(text: str, file: str) -> Iterator[_Assignment]:
-    text = _normalized(text)
+    text = normalized(text)
     position, line, counted = 0, 1, 0
     quote_end, previous = None, ""
     while (start := _skip(_SKIPPED.match, text, position)) < len(text):
@@ -155,6 +156,7 @@ def _parse(text: str, file: str) -> Iterator[_Assignment]:
             what = "unexpected text after the closing quote, quote the whole value"
             raise InvalidManifest(printable(f"{place}: {what}"))
         if not match or not name or " " in name:
+            require_unicode(text[start:].partition("\n")[0], str(place))
             raise _invalid_line(place, previous)
         position, quote_end = match.end(), None
         if match[2] and text[position : position + 1] not in "=\n":  # unlike the end of base64
@@ -179,7 +181,7 @@ def _parse(text: str, file: str) -> Iterator[_Assignment]:
             position = end
 
 
-def _normalized(text: str) -> str:
+def normalized(text: str) -> str:
     """Remove a byte order mark, and convert the line endings of a file that has only CRs."""
     text = text.removeprefix("\ufeff")
     return text if "\n" in text else text.replace("\r", "\n")

@@ -16,7 +16,7 @@ from pathlib import Path
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.problems import printable
-from swarmpy.manifest.text_file import decode_text, encoding_of, name_of, read_bytes
+from swarmpy.manifest.text_file import decode_text, name_of, read_bytes
 
 TIMEOUT_S = 120
 """Long enough to enter a passphrase or touch a hardware key."""
@@ -34,7 +34,10 @@ _METADATA = {
 
 def is_encrypted(data: bytes) -> bool:
     """Return whether the data has a value that sops encrypted, even if its metadata is missing."""
-    return _VALUE.search(_text(data)) is not None
+    try:
+        return _VALUE.search(decode_text(data, "", strict=False)) is not None
+    except InvalidManifest:  # sops writes only text
+        return False
 
 
 def reject_encrypted(data: bytes, name: str, remedy: str = SERVER_REMEDY) -> None:
@@ -53,12 +56,14 @@ def plaintext(data: bytes, name: str, *, as_env_file: bool = False) -> bytes:
     """
     if not is_encrypted(data):
         return data
-    text, name = _text(data), printable(name)
+    name = printable(name)
+    # sops cannot parse the line endings that an editor or a checkout on Windows adds.
+    text = decode_text(data, name, strict=False).replace("\r\n", "\n").replace("\r", "\n")
     given = _format_of(text, name)
     wanted = "dotenv" if as_env_file and given != "binary" else given
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory, "encrypted")
-        path.write_text(text, encoding="utf-8")
+        path.write_bytes(text.encode(errors="surrogateescape"))
         return _run(["--decrypt", "--input-type", given, "--output-type", wanted, str(path)], name)
 
 
@@ -72,12 +77,6 @@ def read_env_text(path: Path, name: str = "") -> str:
 def hides_names(text: str) -> bool:
     """Return whether an env file is encrypted in a format that may not show its variables."""
     return _VALUE.search(text) is not None and not _METADATA["dotenv"].search(text)
-
-
-def _text(data: bytes) -> str:
-    """Undo what an editor or a checkout on Windows adds, which sops cannot parse."""
-    text = data.decode(encoding_of(data), errors="replace").removeprefix("\ufeff")
-    return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def _format_of(text: str, name: str) -> str:

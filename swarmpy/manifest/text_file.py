@@ -1,7 +1,7 @@
 """Reads input files with a size limit, independently of the locale. `-` is standard input."""
 
-import codecs
 import errno
+import json
 import os
 import sys
 from pathlib import Path
@@ -17,12 +17,7 @@ _REMEDIES = {
     errno.EISDIR: "name a file; a directory needs a bind mount",
     errno.EACCES: "make it readable",
 }
-_BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose mark is a prefix of this one
-    (codecs.BOM_UTF32_BE, "UTF-32"),
-    (codecs.BOM_UTF16_LE, "UTF-16"),
-    (codecs.BOM_UTF16_BE, "UTF-16"),
-)
+_ENCODING_REMEDY = "save the file as UTF-8"
 
 
 def name_of(path: Path) -> str:
@@ -88,9 +83,7 @@ def read_bytes(path: Path, limit: int = INPUT_MAX_BYTES, name: str = "") -> byte
 
 
 def read_text(path: Path, name: str = "", *, strict: bool = True) -> str:
-    """Return the text of a UTF-8 file, or of a UTF-16 or UTF-32 file with a byte order mark.
-
-    Unless `strict`, bytes that are not UTF-8 are kept as surrogates; see `is_unicode`.
+    """Return the text of a file. See `decode_text`.
 
     Raises:
         InvalidManifest: the file cannot be read, is too large or is not text.
@@ -98,18 +91,27 @@ def read_text(path: Path, name: str = "", *, strict: bool = True) -> str:
     return decode_text(read_bytes(path, name=name), name or name_of(path), strict=strict)
 
 
-def encoding_of(data: bytes) -> str:
-    """Return the encoding that a byte order mark names, or else UTF-8."""
-    return next((codec for mark, codec in _BYTE_ORDER_MARKS if data.startswith(mark)), "UTF-8")
+def decode_text(data: bytes, name: str, *, strict: bool = True) -> str:
+    """Return the text of a user's file in UTF-8, UTF-16 or UTF-32, without its byte order mark.
 
+    Unless `strict`, invalid bytes are kept as surrogates, so that a comment may have them. The
+    caller then checks what it uses, with `require_unicode` or `is_unicode`.
 
-def decode_text(data: bytes, name: str, *, strict: bool) -> str:
-    """Decode the content of the file `name` as `read_text` does."""
-    encoding = encoding_of(data)
+    Raises:
+        InvalidManifest: it has an invalid byte. The message has `name`, and none of the text.
+    """
     try:
-        return data.decode(encoding, "strict" if strict else "surrogateescape")
+        return data.decode(json.detect_encoding(data), "strict" if strict else "surrogateescape")
     except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
         raise InvalidManifest(
-            f"{printable(name)}: byte {error.start} is not {encoding}",
-            remedy="save the file as UTF-8",
+            f"{printable(name)}:{line}: the text is not {error.encoding.upper()}",
+            remedy=_ENCODING_REMEDY,
         ) from None
+
+
+def require_unicode(text: str, place: str) -> None:
+    """Raise InvalidManifest if `text` contains bytes that could not be decoded."""
+    if not is_unicode(text):
+        message = f"{printable(place)}: the text is not UTF-8"
+        raise InvalidManifest(message, remedy=_ENCODING_REMEDY)

@@ -4,6 +4,7 @@ Source: YAML 1.2.2 (https://yaml.org/spec/1.2.2/). The parser events come from P
 """
 
 import base64
+import re
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -14,7 +15,7 @@ import yaml
 
 from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.errors import InvalidManifest
-from swarmpy.manifest.characters import name_characters
+from swarmpy.manifest.characters import describe_characters, name_characters
 from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, WRITTEN_VALUES_MAX, ExpansionBudget
 from swarmpy.manifest.problems import REMEDY, Problems, printable
@@ -48,6 +49,7 @@ _SYNTAX_ERRORS = {
     "did not find expected ',' or ']'": "missing ] or comma",
 }
 """Clearer replacements for libyaml's messages."""
+_SPECIAL_SPACE_AFTER_KEY = re.compile(r"[ -]*+[^\s:#]++:([^\S\x00-\x7f])")
 
 
 def read_yaml(text: str, file: str) -> Value:
@@ -84,6 +86,7 @@ def read_documents(
                 raise
             return _Builder(rename_anchors(text), file, lenient).documents(max_documents)
     except yaml.MarkedYAMLError as error:
+        _reject_special_space_after_key(text, file, error)
         mark = error.problem_mark
         place = (
             SourcePosition(file, mark.line + 1, mark.column + 1)
@@ -99,6 +102,22 @@ def read_documents(
         place = SourcePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
         what = f"control character U+{error.character:04X} is not allowed in YAML, remove it"
         raise InvalidManifest(f"{place}: {what}", remedy=REMEDY) from None
+
+
+def _reject_special_space_after_key(text: str, file: str, error: yaml.MarkedYAMLError) -> None:
+    """Raise InvalidManifest if such a space has hidden a key, which YAML notices only later."""
+    if error.problem_mark is None:
+        return
+    lines = text.split("\n")[: error.problem_mark.line + 1]
+    filled = [index for index, line in enumerate(lines) if line.partition("#")[0].strip()]
+    suspects = filled[-2:]
+    if error.context_mark is not None and error.context_mark.line in filled:
+        suspects.insert(0, error.context_mark.line)
+    for index in suspects:
+        if match := _SPECIAL_SPACE_AFTER_KEY.match(lines[index]):
+            place = SourcePosition(file, index + 1, match.end())
+            what = f"the key's colon is followed by {describe_characters(match[1])}"
+            raise InvalidManifest(printable(f"{place}: {what}"), remedy=REMEDY) from None
 
 
 def _explain(problem: str, char: str) -> str:

@@ -65,3 +65,21 @@ def test_the_name_of_a_variable_with_such_a_character_causes_a_warning():
 def test_a_look_alike_space_or_option_in_a_command_causes_a_warning(command, named):
     loaded = load_stack_text(f"{WEB}    command: {command}", name="shop", deployed={})
     assert re.findall(r"U\+\w+", " ".join(loaded.warnings)) == named
+
+
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [
+        ("name:\xa0shop\n\n# comment\n" + WEB, "1:6"),
+        (WEB + "    labels:\n      shop.example/team:\xa0a\n      other: b", "5:25"),
+        (WEB + "    volumes:\u202f\n      - a:/a\n      - b:/b\n", "4:13"),
+        ("services:\n  web:\n    image:\xa0a\n    command: echo \u201chi\u201d", "3:11"),
+    ],
+    ids=ascii,
+)
+def test_a_special_space_after_a_key_is_the_error(text, place):
+    with pytest.raises(InvalidManifest) as raised:
+        load_stack_text(text, name="shop", deployed={})
+    [line] = raised.value.message.splitlines()
+    assert line.startswith(f"compose.yaml:{place}: the key's colon is followed by U+")
+    assert "no-break space" in line

@@ -92,7 +92,7 @@ def test_the_page_is_stored_as_utf_8_and_both_options_survive_an_export(tmp_path
     [
         (b"\n", "is empty"),
         (PAGE.encode("cp1252"), "is not UTF-8"),
-        ("<p>".encode("utf-16-le"), "is not text"),
+        (b"<p>\0</p>", "is not text"),
         pytest.param(b"x" * 65537, "at most 64 KiB", id="large"),
     ],
 )

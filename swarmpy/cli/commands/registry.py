@@ -1,12 +1,12 @@
 """`swarmpy registry`: manages the credentials that nodes use to pull images."""
 
-import sys
 from typing import Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
+from swarmpy.cli.flags.parse import read_input_text
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -53,7 +53,7 @@ def login(
     they are stored with a warning.
     """
     if password_stdin:
-        password = sys.stdin.read().rstrip("\r\n")
+        password = read_input_text("-").rstrip("\r\n")
     else:
         password = typer.prompt("Password", hide_input=True, err=True)
     with SyncClient.connect() as client:

@@ -25,7 +25,7 @@ from swarmpy.manifest.dotenv import load_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.sops import read_env_text
-from swarmpy.manifest.text_file import from_system, name_of
+from swarmpy.manifest.text_file import from_system, name_of, require_unicode
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.stack_variables_pb2 import UpdateStackVariablesResponse
 
@@ -130,6 +130,8 @@ def _read_env_files(paths: list[Path]) -> dict[str, str]:
     for path in paths:
         text = read_env_text(path)
         load_dotenv(text, name_of(path), values, shell, problems=problems, budget=budget)
+        for name, value in values.items():
+            require_unicode(value, f"{name_of(path)}: {name}")
     try:
         problems.raise_if_any()
     except InvalidInput as error:

@@ -19,7 +19,7 @@ from swarmpy.cli.flags.base import (
     YesOption,
     with_flags,
 )
-from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.flags.parse import duration_s, read_input_file, read_input_text
 from swarmpy.cli.flags.stack import ProfilesOption
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
@@ -46,7 +46,6 @@ from swarmpy.core.stack.git_source import (
 )
 from swarmpy.errors import InvalidInput, StateConflict, Unhealthy
 from swarmpy.manifest.sops import read_env_text
-from swarmpy.manifest.text_file import decode_text
 from swarmpy.pb.control_pb2 import FollowStackResponse
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
@@ -297,10 +296,9 @@ def _secrets(flags: FollowFlags) -> GitSecrets | None:
     }
     for field, file in files.items():
         if file is not None:
-            text = decode_text(read_input_file(file), file, strict=True)
-            setattr(secrets, field, text.removeprefix("\ufeff").strip())
+            setattr(secrets, field, read_input_text(file).strip())
     if flags.env_files:
-        text = "\n".join(read_env_text(path).removeprefix("\ufeff") for path in flags.env_files)
+        text = "\n".join(map(read_env_text, flags.env_files))
         try:
             secrets.variables = text
         except ValueError:

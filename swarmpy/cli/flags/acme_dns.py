@@ -10,6 +10,7 @@ from swarmpy.cli.flags.base import StringList, empty_list, repeatable
 from swarmpy.cli.flags.parse import read_secret_text
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import AcmeDnsSettings
+lazy from swarmpy.manifest.text_file import require_unicode
 
 CREDENTIALS = "--acme-dns-credentials-file"
 
@@ -87,7 +88,7 @@ class AcmeDnsFlags:
             provider=self.acme_dns_provider.lower() or current.provider,
             domains=sorted(domains.difference(map(_domain, self.acme_dns_domain_rm))),
             resolver="" if resolver == "system" else resolver,
-            credentials=_credentials(read_secret_text(file, CREDENTIALS)) if file else None,
+            credentials=_read_credentials(file) if file else None,
         )
 
 
@@ -95,13 +96,17 @@ def _domain(text: str) -> str:
     return text.lower().removesuffix(".")
 
 
-def _credentials(text: str) -> dict[str, str]:
+def _read_credentials(file: str) -> dict[str, str]:
     """Parse lines of `NAME=VALUE` or `NAME: VALUE`. No error contains any part of them."""
+    text = read_secret_text(file, CREDENTIALS, strict=False)
     options = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+        if not line or line.startswith("#"):
+            continue
+        require_unicode(line, f"{CREDENTIALS}:{number}")
         if match := re.fullmatch(r"""([\w-]+)\s*[=:]\s*(["']?)(.+)\2""", line):
             options[match[1].lower().replace("-", "_")] = match[3]
-        elif line and not line.startswith("#"):
+        else:
             raise InvalidInput(
                 f"{CREDENTIALS}: line {number} is not NAME=VALUE",
                 remedy="write one option on each line, such as auth_token=TOKEN",

@@ -12,9 +12,10 @@ from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from swarmpy.cli.flags.parse import read_input_file, variables
+from swarmpy.cli.flags.parse import read_env_file_text, variables
 from swarmpy.cli.output.messages import warn
 from swarmpy.errors import InvalidInput
+lazy from swarmpy.manifest.text_file import require_unicode
 
 _NAME: Final = r"[A-Za-z_][A-Za-z0-9_]*+"
 _BLANK: Final = r"[^\S\n]"
@@ -43,14 +44,9 @@ def read_credentials(texts: Sequence[str], files: Sequence[str]) -> dict[str, st
     Raises:
         InvalidInput: a file cannot be read, or has something else than assignments.
     """
-    from swarmpy.manifest.sops import plaintext  # noqa: PLC0415  slow to import
-    from swarmpy.manifest.text_file import decode_text  # noqa: PLC0415
-
     found: dict[str, str] = {}
     for path in files:
-        data = plaintext(read_input_file(path), path, as_env_file=True)
-        text = decode_text(data, path, strict=True).removeprefix("\ufeff")
-        _read(re.sub(r"\r\n?", "\n", text), path, found)
+        _read(re.sub(r"\r\n?", "\n", read_env_file_text(path)), path, found)
     return found | variables(texts)
 
 
@@ -62,6 +58,7 @@ def _read(text: str, path: str, found: dict[str, str]) -> None:
         if start and start[2]:
             where = f"{path}:{line}: the value of {start[1]}"
             found[start[1]], position = _value(text, start.end(), known, where)
+            require_unicode(found[start[1]], f"{path}:{line}")
         elif start and (exported or _END.match(text, start.end())):
             names = exported.partition("#")[0].split()[1:] or [start[1]]
             found.update({name: known[name] for name in names if name in known})
@@ -73,6 +70,7 @@ def _read(text: str, path: str, found: dict[str, str]) -> None:
                 "AWS_SECRET_ACCESS_KEY=...",
             )
         else:
+            require_unicode(text[position:].partition("\n")[0], f"{path}:{line}")
             raise InvalidInput(
                 f"{path}:{line}: expected NAME=VALUE", remedy="write one per line, as for sh"
             )

@@ -7,7 +7,6 @@ import os
 import re
 import shlex
 import sys
-from codecs import BOM_UTF8
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -35,6 +34,9 @@ from swarmpy.pb.types_pb2 import (
     Taint,
     Toleration,
 )
+lazy from swarmpy.manifest.dotenv import normalized
+lazy from swarmpy.manifest.sops import plaintext
+lazy from swarmpy.manifest.text_file import decode_text, require_unicode
 
 MAX_CONTENT_BYTES = 1 << 20
 """Size limit of a config or secret, which is replicated to every manager."""
@@ -57,8 +59,18 @@ def read_input_file(file: str) -> bytes:
     return data
 
 
-def read_secret_text(file: str, flag: str) -> str:
-    """Read a text file, or stdin for `-`. An error omits `file`, which may be the secret itself."""
+def read_input_text(file: str) -> str:
+    """Read a text file, or stdin for `-`. Raises InvalidInput."""
+    return decode_text(read_input_file(file), "stdin" if file == "-" else file)
+
+
+def read_env_file_text(file: str) -> str:
+    """Read an env file, decrypted if needed. Invalid bytes are left to `require_unicode`."""
+    return decode_text(plaintext(read_input_file(file), file, as_env_file=True), file, strict=False)
+
+
+def read_secret_text(file: str, flag: str, *, strict: bool = True) -> str:
+    """As `read_input_text`, but an error omits `file`, which may be the secret itself."""
     try:
         content = read_input_file(file)
     except InvalidInput:
@@ -66,8 +78,7 @@ def read_secret_text(file: str, flag: str) -> str:
             f"{flag}: cannot read the file",
             remedy="give the path of a file that contains the key, or - for stdin",
         ) from None
-    encoding = "utf-16" if content[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig"
-    return content.decode(encoding, errors="replace")
+    return decode_text(content, flag, strict=strict)
 
 
 CONDITIONS = {
@@ -153,18 +164,11 @@ def env_file(path: str) -> Iterator[tuple[str, str | None]]:
     Raises:
         InvalidInput: the file cannot be read, or a line is invalid.
     """
-    from swarmpy.manifest.sops import plaintext  # noqa: PLC0415  slow to import
-
-    content = plaintext(read_input_file(path), path, as_env_file=True)
-    for number, data in enumerate(content.removeprefix(BOM_UTF8).split(b"\n"), 1):
-        try:
-            line = data.decode().removesuffix("\r").lstrip()
-        except UnicodeDecodeError:
-            raise InvalidInput(
-                f"{path}:{number}: the line is not valid UTF-8", remedy="save the file as UTF-8"
-            ) from None
+    for number, written in enumerate(normalized(read_env_file_text(path)).split("\n"), 1):
+        line = written.removesuffix("\r").lstrip()
         if not line or line.startswith("#"):
             continue
+        require_unicode(line, f"{path}:{number}")
         if line.startswith("export "):  # Docker rejects it, but the first release accepted it
             warn(f"{path}:{number}: 'export' is ignored")
             line = line.removeprefix("export ").lstrip()

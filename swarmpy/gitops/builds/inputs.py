@@ -23,7 +23,7 @@ from swarmpy.manager.git.interface import BuildInputs
 from swarmpy.manifest.checkout import Checkout
 from swarmpy.manifest.dockerignore import context_files
 from swarmpy.manifest.load import LoadedStack
-from swarmpy.manifest.text_file import name_of, read_bytes, system_path
+from swarmpy.manifest.text_file import decode_text, name_of, read_bytes, system_path
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 
 ALLOWED_KEYS: Final = frozenset(
@@ -253,7 +253,7 @@ def _hash_files(root: Path, paths: Iterable[Path]) -> str:
 
 
 def _text(path: Path) -> str:
-    return read_bytes(path, TEXT_MAX_BYTES).decode("utf-8-sig", errors="replace")
+    return decode_text(read_bytes(path, TEXT_MAX_BYTES), name_of(path), strict=False)
 
 
 def _unreadable(

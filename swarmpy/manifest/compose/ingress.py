@@ -192,7 +192,7 @@ def _file_text(
     if not item.has(key):
         return ""
     try:
-        text = _read_file(item, key, context, strict=strict).removeprefix("\ufeff")
+        text = _read_file(item, key, context, strict=strict)
     except InvalidManifest as error:
         item.error(key, error.message, remedy=error.remedy)
         return ""

@@ -1,13 +1,12 @@
 """`swarmpy sso`: sets up single sign-on with an OpenID Connect provider."""
 
-import sys
 from typing import Annotated, Any
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import Format, InspectFlags, with_flags
-from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.flags.parse import duration_s, read_input_file, read_input_text
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import align_rows
@@ -60,7 +59,7 @@ def set_(  # noqa: PLR0913  one for each flag
     """Check the provider and store its settings. This replaces all earlier ones."""
     if not (ttl_s := duration_s(duration)):
         raise InvalidInput(f"invalid duration {duration!r}: expected 1m to 12h")
-    secret = sys.stdin.read().strip() if client_secret_stdin else ""
+    secret = read_input_text("-").strip() if client_secret_stdin else ""
     if client_secret_stdin and not secret:
         raise InvalidInput("the client secret on stdin is empty", remedy="pipe it into the command")
     settings = SsoSettings(

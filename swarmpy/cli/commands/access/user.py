@@ -9,7 +9,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.commands.access.public_addresses import record_public_addresses
 from swarmpy.cli.flags.base import AcceptOption, ListFlags, with_flags
-from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.flags.parse import duration_s, read_input_text
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
@@ -259,7 +259,7 @@ def accept(
     from swarmpy.cli.commands.access import client_setup  # noqa: PLC0415  slow to import
     from swarmpy.security.invitations import Invitation  # noqa: PLC0415
 
-    text = read_input_file("-").decode(errors="replace") if invitation == "-" else invitation
+    text = read_input_text("-") if invitation == "-" else invitation
     parsed = Invitation.parse(text)
     addresses = _addresses(server or ",".join(parsed.addresses))
     if identity is not None:

@@ -6,7 +6,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.flags.parse import read_input_file
+from swarmpy.cli.flags.parse import read_input_text
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -111,10 +111,7 @@ def add(  # noqa: PLR0913, PLR0917
 def _read_url(file: str) -> str:
     if "://" in file:
         raise InvalidInput("--url-file is a URL, expected a file", remedy="leave out --url-file")
-    try:
-        return read_input_file(file).decode("utf-8-sig").strip()
-    except UnicodeDecodeError:
-        raise InvalidInput(f"{file} is not valid UTF-8", remedy="write the URL as text") from None
+    return read_input_text(file).strip()
 
 
 @app.command("ls")

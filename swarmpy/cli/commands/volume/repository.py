@@ -8,12 +8,11 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, YesOption, with_flags
 from swarmpy.cli.flags.credentials import read_credentials
-from swarmpy.cli.flags.parse import read_input_file
+from swarmpy.cli.flags.parse import read_input_text
 from swarmpy.cli.guard import Guard
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
-from swarmpy.errors import InvalidInput
 from swarmpy.pb.backups_pb2 import Repository
 
 app = group_app(
@@ -148,13 +147,7 @@ def add(  # noqa: PLR0913, PLR0917
 
 def read_password(file: str) -> str:
     """Read a password as `restic --password-file` does, without the whitespace around it."""
-    try:
-        return read_input_file(file).decode("utf-8-sig").strip()
-    except UnicodeDecodeError:
-        raise InvalidInput(
-            f"{file}: the password is not valid UTF-8",
-            remedy="write a text password, for example with openssl rand -base64 32",
-        ) from None
+    return read_input_text(file).strip()
 
 
 @app.command("ls")

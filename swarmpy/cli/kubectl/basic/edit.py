@@ -23,6 +23,7 @@ from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.update.manifest import read_edited
+from swarmpy.manifest.text_file import decode_text
 
 app = verb()
 
@@ -46,7 +47,7 @@ def edit(
             )
             path = _write_temp_file(before)
             _run_editor(path)
-            after = path.read_text()
+            after = decode_text(path.read_bytes(), str(path))
             if after == before:
                 path.unlink()
                 write_lines(["Edit cancelled, no changes made."])
@@ -69,7 +70,7 @@ def _replace(file: str, text: str, kind: ResourceType, obj: Object) -> None:
 
 def _write_temp_file(text: str) -> Path:
     handle, name = tempfile.mkstemp(prefix="kubectl-edit-", suffix=".yaml")
-    with os.fdopen(handle, "w") as file:
+    with os.fdopen(handle, "w", encoding="utf-8") as file:
         file.write(text)
     return Path(name)
 

@@ -91,7 +91,7 @@ def _sent_files(directory: Path, ignore_file: Path | None, source: str = "") -> 
 def _text(path: Path) -> str:
     with suppress(InvalidManifest):
         if os.path.isfile(path):  # noqa: PTH113  it never raises
-            return read_text(path, strict=False).removeprefix("\ufeff")
+            return read_text(path, strict=False)
     return ""
 
 

@@ -227,7 +227,7 @@ def _security(service: Reader, context: Context) -> list[str]:
                 service.problems.add(item.place, path, error.message, remedy=error.remedy)
             else:
                 context.budget.charge(item.place, characters=len(content))
-                text = "seccomp=" + content.removeprefix("\ufeff").replace("\r\n", "\n")
+                text = "seccomp=" + content.replace("\r\n", "\n")
         options.append(text)
     return options
 
