@@ -52,7 +52,7 @@ SUBRESOURCE_KINDS = {
     "token": {"group": "authentication.k8s.io", "version": "v1", "kind": "TokenRequest"},
 }
 """Subresources whose kind differs from that of their parent."""
-KUBERNETES_MINOR_VERSION = "34"
+KUBERNETES_MINOR_VERSION = "37"
 """The Kubernetes minor version that this API reports. Clients reject much older servers."""
 
 

@@ -17,7 +17,7 @@ from swarmpy.kubernetes.machinery.schema import (
 OPENAPI_V2_CONTENT_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 _GVK = "x-kubernetes-group-version-kind"
 _PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
-_INFO = {"title": "SwarmPy", "version": "v1.34"}
+_INFO = {"title": "SwarmPy", "version": "v1.37"}
 _SCHEMAS = "#/components/schemas/"
 _DEFINITIONS = "#/definitions/"
 _INT_OR_STRING = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"

@@ -64,6 +64,17 @@ def test_a_pod_waits_for_its_restriction_and_the_others_start():
     with_cluster(scenario)
 
 
+def test_a_pod_waits_for_the_options_of_its_mount():
+    async def scenario(cluster):
+        mount = {"name": "v", "mountPath": "/v", "bindMountOptions": ["noexec"]}
+        volumes = [{"name": "v", "emptyDir": {}}]
+        await cluster.put(deployment(container={"volumeMounts": [mount]}, volumes=volumes))
+        assert not cluster.pods()
+        assert "bindMountOptions" in cluster.waiting()["Deployment/web"]
+
+    with_cluster(scenario)
+
+
 def test_a_private_load_balancer_is_not_published():
     async def scenario(cluster):
         private = [

@@ -20,10 +20,15 @@ KINDS = (
 )
 REFUSED = {"csi", "ephemeralContainers", "flexVolume", "resource"}
 """Rejected with a specific remedy."""
+NESTED = (
+    *(".valueFrom.fileKeyRef", ".volumeDevices", ".volumes.gitRepo", ".volumes.image"),
+    *("KeyRef.key", ".postStart.tcpSocket", ".preStop.tcpSocket"),
+)
+"""The first four are rejected with a specific remedy. The others are read only where they apply."""
 NOT_CHECKED = {"externalName", "status", "subjects"}
 """Only read where they apply, or ignored entirely."""
 DEPTH_MAX = 8
-CONTAINER_TYPE = re.compile(r"(?:list|dict)[\[(](?:str, )?(.*)[\])]")
+CONTAINER_TYPE = re.compile(r"(?:List|Dict)[\[(](?:str, )?(.*)[\])]")
 
 
 def unknown(model: Any, kind: str, path: tuple[str, ...]) -> Iterator[str]:
@@ -32,10 +37,11 @@ def unknown(model: Any, kind: str, path: tuple[str, ...]) -> Iterator[str]:
     if not known:  # an ignored field or a scalar
         return
     for attribute, name in model.attribute_map.items():
-        if name in REFUSED | NOT_CHECKED:
+        full_name = ".".join((kind, *path, name))
+        if name in REFUSED | NOT_CHECKED or full_name.endswith(NESTED):
             continue
         if name not in known:
-            yield ".".join((kind, *path, name))
+            yield full_name
             continue
         inner = model.openapi_types[attribute]
         if match := CONTAINER_TYPE.fullmatch(inner):

@@ -193,3 +193,21 @@ def test_a_cpu_request_never_lowers_the_weight():
     assert 100 <= weights[0] < weights[1] < weights[2] < weights[3] <= 10_000
     specs[0].ClearField("pod")
     assert (shares(decode()), shares(specs[0])) == (None, None)
+
+
+@pytest.mark.parametrize(
+    ("container", "volume", "warning"),
+    [
+        ({}, {"secret": {"secretName": "s", "defaultUser": 1000}}, "defaultUser"),
+        ({}, {"configMap": {"name": "m", "items": [{"key": "k", "path": "p", "user": 1}]}}, "user"),
+        ({}, {"emptyDir": {"mode": 0o700}}, "mode"),
+        ({"livenessProbe": {"grpc": {"port": 80, "mode": "TLS"}}}, {}, "without TLS"),
+        ({"livenessProbe": {"grpc": {"port": 80, "mode": "Plaintext"}}}, {}, ""),
+        ({"livenessProbe": {"httpGet": {"port": 80, "protocol": "HTTP2"}}}, {}, "HTTP/1.1"),
+        ({"livenessProbe": {"httpGet": {"port": 80, "protocol": "HTTP1"}}}, {}, ""),
+    ],
+)
+def test_a_field_of_1_37_causes_a_warning_unless_it_is_honored(container, volume, warning):
+    mounts = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    spec = decode(container | mounts, warning, volumes=[{"name": "v", **volume}])
+    assert spec.containers[0].image == "app"

@@ -29,6 +29,7 @@ IGNORED_SOURCES = {
     "clusterTrustBundle": "trust bundles are not supported",
     "podCertificate": "pod certificates are not supported",
 }
+_FIXED_OWNER = "the owner of these files cannot be chosen"
 _NOT_IN_KEY = re.compile(r"[^A-Za-z0-9._-]")
 
 
@@ -49,6 +50,7 @@ def file_volume(field: Field, key: str) -> Callable[[str, Reader, PodScope], Mou
 def downward_volume(name: str, section: Reader, scope: PodScope) -> Mounter:
     """Read a downwardAPI volume. The pod's node expands the templates in its files."""
     mode = _read_mode(section, "defaultMode", 0)
+    scope.context.ignore(section, {"defaultUser": _FIXED_OWNER})
     files = _downward_api_files(scope.part_name(name), section, scope, mode)
 
     def add_mount(container: ContainerSpec, mount: VolumeMount) -> None:
@@ -67,6 +69,7 @@ def _downward_api_files(
         path = item.text("path")
         key = _NOT_IN_KEY.sub(lambda found: f"_{ord(found[0]):x}", path.replace("/", "."))
         file_mode = _read_mode(item, "mode", mode)
+        scope.context.ignore(item, {"user": _FIXED_OWNER})
         file = FileReference(name=name, key=key, target=path, mode=file_mode, follows_pod=True)
         field, amount = item.section("fieldRef"), item.section("resourceFieldRef")
         if field is not None:
@@ -101,6 +104,7 @@ def _fill(
 def projected_volume(name: str, section: Reader, scope: PodScope) -> Mounter:
     """Read a volume that holds the files of several ConfigMaps and Secrets."""
     mode = _read_mode(section, "defaultMode", 0)
+    scope.context.ignore(section, {"defaultUser": _FIXED_OWNER})
     sources: list[tuple[Field, list[FileReference]]] = []
     for number, source in enumerate(section.readers("sources")):
         fields: tuple[tuple[Field, str], ...] = (("configs", "configMap"), ("secrets", "secret"))
@@ -152,6 +156,7 @@ def _token_file(section: Reader, scope: PodScope) -> FileReference:
     path = section.text("path")
     if not path:
         section.error("path", "is missing", "the name of the token's file")
+    scope.context.ignore(section, {"user": _FIXED_OWNER})
     section.done()
     return FileReference(key=key, target=path, on_change=FILE_CHANGE_LIVE)
 
@@ -179,6 +184,7 @@ def _files(section: Reader, scope: PodScope, key: str, mode: int = 0) -> list[Fi
     """Return the projected files. Their targets are relative to the mount path."""
     base = read_reference(section, scope.namespace, key)
     base.mode = _read_mode(section, "defaultMode", mode)
+    scope.context.ignore(section, {"defaultUser": _FIXED_OWNER})
     base.on_change = FILE_CHANGE_LIVE
     base.optional = section.boolean("optional")
     files = []
@@ -187,6 +193,7 @@ def _files(section: Reader, scope: PodScope, key: str, mode: int = 0) -> list[Fi
         reference.CopyFrom(base)
         reference.key, reference.target = item.text("key"), item.text("path")
         reference.mode = _read_mode(item, "mode", base.mode)
+        scope.context.ignore(item, {"user": _FIXED_OWNER})
         files.append(reference)
     return _last_per_path(files) or [base]
 

@@ -41,7 +41,7 @@ def read_hooks(
         if section is not None and list(section.names()) == ["tcpSocket"]:
             context.ignore(section, {"tcpSocket": "Kubernetes does not run such a hook either"})
         elif section is not None:
-            target.CopyFrom(_hook(section, named_ports))
+            target.CopyFrom(_hook(section, named_ports, context))
     context.ignore(lifecycle, {"stopSignal": "the image's stop signal is used"})
     lifecycle.done()
 
@@ -69,24 +69,24 @@ def _probe(section: Reader, named_ports: Ports, context: DecodeContext) -> Probe
         case "exec":
             probe.exec.CopyFrom(_exec(section))
         case "httpGet":
-            probe.http_get.CopyFrom(_http(section, named_ports))
+            probe.http_get.CopyFrom(_http(section, named_ports, context))
         case "tcpSocket":
             probe.tcp_socket.CopyFrom(_tcp(section, named_ports, context))
         case "grpc":
-            probe.grpc.CopyFrom(_grpc(section))
+            probe.grpc.CopyFrom(_grpc(section, context))
         case _:
             pass  # `_one_of` has reported the error
     section.done()
     return probe
 
 
-def _hook(section: Reader, named_ports: Ports) -> Hook:
+def _hook(section: Reader, named_ports: Ports, context: DecodeContext) -> Hook:
     hook = Hook()
     match _one_of(section, "exec", "httpGet", "sleep"):
         case "exec":
             hook.exec.CopyFrom(_exec(section))
         case "httpGet":
-            hook.http_get.CopyFrom(_http(section, named_ports))
+            hook.http_get.CopyFrom(_http(section, named_ports, context))
         case "sleep":
             sleep = section.section("sleep")
             seconds = sleep.integer("seconds") if sleep else 0
@@ -114,7 +114,7 @@ def _exec(section: Reader) -> ExecAction:
     return action
 
 
-def _http(section: Reader, named_ports: Ports) -> HttpAction:
+def _http(section: Reader, named_ports: Ports, context: DecodeContext) -> HttpAction:
     inner = section.section("httpGet")
     if inner is None:
         return HttpAction()
@@ -126,6 +126,8 @@ def _http(section: Reader, named_ports: Ports) -> HttpAction:
     )
     for header in inner.readers("httpHeaders"):
         action.headers[header.text("name")] = header.text("value")
+    if inner.text("protocol") != "HTTP1":
+        context.ignore(inner, {"protocol": "the request uses HTTP/1.1"})
     inner.done()
     return action
 
@@ -145,10 +147,12 @@ def _tcp(section: Reader, named_ports: Ports, context: DecodeContext) -> TcpActi
     return action
 
 
-def _grpc(section: Reader) -> GrpcAction:
+def _grpc(section: Reader, context: DecodeContext) -> GrpcAction:
     inner = section.section("grpc")
     if inner is None:
         return GrpcAction()
     action = GrpcAction(port=inner.integer("port", 1, least=1), service=inner.text("service"))
+    if inner.text("mode") != "Plaintext":
+        context.ignore(inner, {"mode": "the probe connects without TLS"})
     inner.done()
     return action

@@ -32,6 +32,7 @@ def read_mounts(
         mount = Reader(value, path, item.problems)
         name, target = mount.text("name"), mount.text("mountPath")
         context.cannot_enforce(mount, "recursiveReadOnly", ("Disabled", "IfPossible"))
+        context.cannot_enforce(mount, "bindMountOptions")
         volume_mount = VolumeMount(
             path=("" if target.startswith("/") else "/") + (target.rstrip("/") or target),
             sub_path=_sub_path(mount, container),

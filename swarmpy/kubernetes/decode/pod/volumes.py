@@ -65,6 +65,7 @@ def _read_empty_dir(name: str, section: Reader, scope: PodScope) -> Mounter:
         in_memory = True
     else:
         in_memory = section.choice("medium", {"": False, "Memory": True}, default=False)
+    scope.context.ignore(section, {"mode": "every user of the pod can write to the volume"})
     size_bytes = section.scalar("sizeLimit", QUANTITY_HINT, integer_quantity, 0)
     if size_bytes and not in_memory:
         scope.context.ignore(section, {"sizeLimit": "only a volume with medium: Memory is limited"})
