@@ -28,7 +28,7 @@ from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import way_back
 from swarmpy.core.storage.changed_data import describe_changes
 from swarmpy.core.storage.changes import programs_of
-from swarmpy.core.storage.model import Location, data_of, written_keys
+from swarmpy.core.storage.model import Location, data_of, exclusive_keys, written_keys
 from swarmpy.core.storage.sharing import concurrent_writers, second_writers
 from swarmpy.core.storage.volumes.binding import concurrency, expects_copies_per_node
 from swarmpy.core.update.strategies import starts_first
@@ -201,7 +201,7 @@ def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[Findi
     has_gap = len(serving) == 1 and not starts_first(service.spec.update, 1)
     if service.spec.endpoint.mode == ENDPOINT_MODE_DNS:
         yield traffic.DIRECT_CLIENTS_NOT_HELD(name)
-    if has_gap and written_keys(service.spec.task):
+    if has_gap and exclusive_keys(service.spec.task):
         yield traffic.CONNECTIONS_CLOSED(name)
     task, ports = serving[0], service.ports
     if any(x.mode == PUBLISH_MODE_HOST or (has_gap and x.protocol != PROTOCOL_TCP) for x in ports):

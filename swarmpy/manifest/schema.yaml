@@ -5,7 +5,7 @@ services open{} - The stack's services: &service
   pre_start open[] - Init containers of each task: &container
     volumes open[] - Volumes and host paths to mount:
       x-swarmpy closed - SwarmPy's settings for this mount:
-        data: enum(local,shared,disposable,project) - The data policy of this mount.
+        data: enum(local,shared,disposable,project,files) - The data policy of this mount.
     configs open[] - Configs to mount: &reference
       x-swarmpy closed - SwarmPy's settings for this file:
         key: text - Mounts only this key.
@@ -13,7 +13,7 @@ services open{} - The stack's services: &service
         update: enum(roll,live) - Whether new content starts a rolling update or replaces the file in place.
     secrets open[] - Secrets to mount: *reference
     x-swarmpy closed - SwarmPy's settings for this container: &container_extension
-      data: enum(local,shared,disposable,project){} - The data policy for each mount path in the container.
+      data: enum(local,shared,disposable,project,files){} - The data policy for each mount path in the container.
       pushed_image: text - Written by stack export. The name in the swarm of an image that is given by its name on a node's engine, swarmpy.invalid/NAME. It is ignored for any other image.
       environment_from closed[] - Variables from configs and secrets:
         config: text - The config to read.

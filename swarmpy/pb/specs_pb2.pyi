@@ -42,6 +42,8 @@ class _DataPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_DataPolicy
     """a task may start without it"""
     DATA_POLICY_PROJECT: _DataPolicy.ValueType  # 1310
     """the project's files, beside which tasks write only a cache"""
+    DATA_POLICY_FILES: _DataPolicy.ValueType  # 2600
+    """uploads: several tasks may write, and any version can use them"""
 
 class DataPolicy(_DataPolicy, metaclass=_DataPolicyEnumTypeWrapper): ...
 
@@ -54,6 +56,8 @@ DATA_POLICY_DISPOSABLE: DataPolicy.ValueType  # 3
 """a task may start without it"""
 DATA_POLICY_PROJECT: DataPolicy.ValueType  # 1310
 """the project's files, beside which tasks write only a cache"""
+DATA_POLICY_FILES: DataPolicy.ValueType  # 2600
+"""uploads: several tasks may write, and any version can use them"""
 Global___DataPolicy: _TypeAlias = DataPolicy  # noqa: Y015
 
 class _ContainerRestart:

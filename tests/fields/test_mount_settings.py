@@ -9,6 +9,7 @@ from swarmpy.dockerapi.swarm.stored import read_spec, write_spec
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
+    DATA_POLICY_FILES,
     DATA_POLICY_SHARED,
     ContainerSpec,
     ServiceSpec,
@@ -34,9 +35,10 @@ def tmpfs(*options: str) -> Mount:
     [
         ({"data": {"d": DATA_POLICY_SHARED}}, "normalized absolute path"),
         ({"data": {"/d/": DATA_POLICY_SHARED}}, "normalized absolute path"),
-        ({"data": {"/d": 0}}, "local, shared, disposable or project"),
-        ({"data": {"/d": 9}}, "local, shared, disposable or project"),
+        ({"data": {"/d": 0}}, "local, shared, disposable, project or files"),
+        ({"data": {"/d": 9}}, "local, shared, disposable, project or files"),
         ({"data": SHARED, "mounts": [tmpfs()]}, "is a tmpfs"),
+        ({"data": {"/var/lib/postgresql/data": DATA_POLICY_FILES}}, "holds a database"),
         ({"mounts": [tmpfs("exec,bind")]}, "has 'exec,bind'"),
         ({"mounts": [Mount(target="/d", tmpfs_options=["exec"])]}, "only allowed on tmpfs"),
     ],

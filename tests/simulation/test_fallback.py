@@ -6,12 +6,17 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.core.findings.finding import is_risk
-from swarmpy.core.model.task import is_live
+from swarmpy.core.model.task import is_live, is_serving
 from swarmpy.core.storage import changed_data
 from swarmpy.core.storage.changed_data import assess
 from swarmpy.errors import StateConflict, Unhealthy
 from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
+from swarmpy.pb.specs_pb2 import DATA_POLICY_FILES
+from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_ROLLBACK,
+    UPDATE_ORDER_START_FIRST,
+    UPDATE_ORDER_STOP_FIRST,
+)
 from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
 from tests.operator_sim.oracle import check
@@ -94,6 +99,21 @@ async def test_the_failure_action_rollback_protects_the_data(client, swarm, conv
     assert (serving(swarm), image) == (([], "web:2") if converts else (["web:1"], "web:1"))
 
 
+@pytest.mark.parametrize("order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST])
+@simulated
+async def test_an_upload_to_plain_files_prevents_no_rollback_and_is_kept(client, swarm, order):
+    writes(swarm, name="upload")
+    good, bad = app(1, data=True), app(2, data=True, life_s=0.1)
+    for spec in (good, bad):
+        spec.task.containers[0].data["/data"] = DATA_POLICY_FILES
+        spec.update.order = order
+    await deploy(client, good)
+    assert await fail(client, swarm, bad) == []
+    assert serving(swarm) == ["web:1"]
+    [task] = filter(is_serving, swarm.newest_view().tasks)
+    assert set(swarm.hosts[task.node_id].runtime.files_at(task.id, "/data")) == {"row", "upload"}
+
+
 @simulated
 async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swarm):
     writes(swarm)
@@ -169,7 +189,7 @@ async def test_a_restarted_daemon_knows_the_changes(client, swarm, event, conver
 
 
 def test_the_operator_notices_an_old_version_on_converted_data(monkeypatch):
-    monkeypatch.setattr(changed_data, "writes_data", lambda _task: False)
+    monkeypatch.setattr(changed_data, "writes_exclusive_data", lambda _task: False)
     good = Service("web", published=8080, mounts=(Mount("/mnt/data", "data"),))
     steps = (Step("deploy", file=File((one,))) for one in (good, replace(good, flaw="crash")))
     run = simulate(with_versions(Scenario(tuple(steps))))

@@ -57,7 +57,7 @@ from swarmpy.core.container.step import (
 from swarmpy.core.findings.causes import add_warnings
 from swarmpy.core.model.pod import SANDBOX, needs_sandbox
 from swarmpy.core.model.task import may_have_started
-from swarmpy.core.storage.model import written_targets
+from swarmpy.core.storage.model import exclusive_targets
 from swarmpy.core.storage.written_sources import written_sources
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.dataplane import ConnectionReader
@@ -594,7 +594,7 @@ class TaskRunner:
         task, observed = self._task, self._observer.observed
         if isinstance(step, Start) and not self._data.has_begun:
             has_run = any(one.run_id for one in self._containers() if one.name != SANDBOX)
-            has_data = written_targets(task.spec) or keeps_anonymous_volumes(task, observed)
+            has_data = exclusive_targets(task.spec) or keeps_anonymous_volumes(task, observed)
             if has_data and not has_run:
                 await self._data.begin(task)
                 return True

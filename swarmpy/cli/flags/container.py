@@ -61,7 +61,7 @@ class ContainerFlags:
         repeatable(
             "SOURCE:TARGET[:ro]",
             "Mount a volume or a host path. The long form is type=,source=,target= with options "
-            "such as data=local|shared|disposable and tmpfs-opt=exec.",
+            "such as data=local|shared|disposable|files and tmpfs-opt=exec.",
         ),
     ] = empty_list()
     config: Annotated[

@@ -82,7 +82,7 @@ def _long_mount(text: str) -> Mount:
                     f"invalid option '{key}={value}' in {text!r}: expected "
                     "type=volume|bind|tmpfs, source=, target=, readonly, bind-propagation=, "
                     "volume-nocopy, tmpfs-size=, tmpfs-mode=, tmpfs-opt= or "
-                    "data=local|shared|disposable; set volume drivers with "
+                    "data=local|shared|disposable|files; set volume drivers with "
                     "`swarmpy volume create`"
                 )
     return _checked_mount(result, text)

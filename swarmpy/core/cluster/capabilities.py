@@ -36,7 +36,7 @@ from swarmpy.core.model.pod import (
 from swarmpy.errors import WrongState
 from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.objects_pb2 import Config, Node, NodeDescription, Secret
-from swarmpy.pb.specs_pb2 import TaskSpec
+from swarmpy.pb.specs_pb2 import DATA_POLICY_FILES, TaskSpec
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -510,6 +510,12 @@ NAMESPACE_DATA: Final = _register_for_tasks(
     "separate a namespace from the data of an earlier one",
     has_suffixed_root,
     fields=("Stack.directory_suffix", "Stack.has_earlier_data", "HandOverDataRequest.stack"),
+)
+PLAIN_FILES: Final = _register_for_tasks(
+    "plain-files",
+    "treat a mount as plain files",
+    lambda spec: any(DATA_POLICY_FILES in one.data.values() for one in all_containers(spec)),
+    fields=("DataPolicy.DATA_POLICY_FILES",),
 )
 RECORDED_REVISIONS: Final = _register(
     "recorded-revisions",

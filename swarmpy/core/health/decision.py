@@ -26,7 +26,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.kept_containers import is_replacement
 from swarmpy.core.orchestrator.restart import policy_refusal, uses_attempt
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.pb.health_pb2 import HealthRule, ReplicaHealth
 from swarmpy.pb.objects_pb2 import Task
 
@@ -102,7 +102,7 @@ def replacement_wait_ms(task: Task) -> int | None:
     """Return how long an unhealthy task runs without a healthy replica; None for no limit."""
     if not _is_replaceable(task):
         return None
-    rule, has_data = task.health_rule, writes_data(task)
+    rule, has_data = task.health_rule, writes_exclusive_data(task)
     record = task.status.offline_restarts
     is_compared = record.is_on_trial and (record.count > 0 or is_replacement(task))
     is_reused = is_compared and rule.version_was_healthy  # after a reboot, or in its place
@@ -168,7 +168,7 @@ def _due_ms(task: Task, others: Sequence[ReplicaHealth], replicas_of: ReplicasOf
     healthy = [one for one in others if one.is_healthy and one.spec_version == own.spec_version]
     # A replacement that is not healthy either may only need longer to start than its check allows.
     may_be_starting = own.is_failed_replacement and not own.was_healthy
-    if healthy and not (writes_data(task) or may_be_starting):
+    if healthy and not (writes_exclusive_data(task) or may_be_starting):
         # With a shared cause, the replicas fail and recover up to one interval apart.
         since_ms = max(own.unhealthy_since_ms, min(one.ready_since_ms for one in healthy))
         return since_ms + _one_more_check_ms(task)

@@ -16,7 +16,7 @@ from swarmpy.core.model.task import (
     since_ms,
     unhealthy_since_ms,
 )
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.health_pb2 import CHECK_OBSTACLE_CANNOT_START, CHECK_OBSTACLE_TIMED_OUT
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -101,7 +101,7 @@ def default_deadline_ms(task: Task, start_ms: int, usual_ms: int) -> int:
 
 def may_be_changing_data(task: Task) -> bool:
     """Return whether a restart of an unhealthy task could interrupt an import or a migration."""
-    return writes_data(task) or (task.may_migrate and not has_passed_check(task))
+    return writes_exclusive_data(task) or (task.may_migrate and not has_passed_check(task))
 
 
 def as_crashed(task: Task) -> Task:

@@ -9,7 +9,7 @@ from swarmpy.core.model.slots import occupied_slots, oldest_first
 from swarmpy.core.model.task import has_passed_check, is_serving
 from swarmpy.core.network.task_names import are_peers, named_services
 from swarmpy.core.orchestrator.depends_on import ServiceByName, dependencies_of
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.pb.health_pb2 import HealthRule, UnhealthyPolicy
 from swarmpy.pb.objects_pb2 import Service, Task
 
@@ -115,7 +115,7 @@ def may_fail_on_purpose(
     """Return whether it may be a member of a cluster, whose check passes only on the primary."""
     if is_stateful(service):
         return True
-    if not any(map(writes_data, tasks)):
+    if not any(map(writes_exclusive_data, tasks)):
         return False
     if len(occupied_slots(tasks)) > 1:
         return True

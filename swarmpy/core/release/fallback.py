@@ -10,7 +10,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.changed_data import assess, describe_changes, may_still_write
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
@@ -103,7 +103,7 @@ def keeps_running(replicas: Replicas) -> Finding | None:
 def _may_be_starting(task: Task) -> bool:
     """A database that imports does not listen, and looks like a worker whose check is ignored."""
     is_silent = is_serving(task) and task.status.failing_checks and not task.status.listening.found
-    return may_become_healthy(task) or bool(is_silent and writes_data(task))
+    return may_become_healthy(task) or bool(is_silent and writes_exclusive_data(task))
 
 
 def aftermath(replicas: Replicas) -> Finding | None:

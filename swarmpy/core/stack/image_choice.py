@@ -109,6 +109,6 @@ def _digests_by_tag(spec: ServiceSpec, pins: Mapping[str, str]) -> dict[str, str
 
 def has_data(spec: ServiceSpec, tasks: Iterable[Task]) -> bool:
     """Return whether a service writes data. Only its tasks show the volumes of its image."""
-    from swarmpy.core.storage.model import writes_data  # noqa: PLC0415  slow to import
+    from swarmpy.core.storage.model import writes_exclusive_data  # noqa: PLC0415  slow to import
 
-    return any(map(writes_data, (Task(spec=spec.task), *tasks)))
+    return any(map(writes_exclusive_data, (Task(spec=spec.task), *tasks)))

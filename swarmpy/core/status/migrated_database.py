@@ -33,7 +33,7 @@ from swarmpy.core.status.dependencies import (
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.restore_point import with_way_back
-from swarmpy.core.storage.model import writes_data, written_keys
+from swarmpy.core.storage.model import exclusive_keys, writes_exclusive_data
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
@@ -125,7 +125,9 @@ def with_likely_cause(
 def _may_be_database(replicas: Replicas) -> bool:
     """Many files omit `depends_on`. A service that the same migration may have broken is none."""
     service = replicas.service
-    has_data = written_keys(service.spec.task) or any(map(writes_data, replicas.all_tasks))
+    has_data = exclusive_keys(service.spec.task) or any(
+        map(writes_exclusive_data, replicas.all_tasks)
+    )
     is_suspect = failed_migrating_task(service, replicas.all_tasks) is not None
     return bool(has_data) and is_long_running(service) and not is_suspect
 

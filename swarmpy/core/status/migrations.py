@@ -12,7 +12,7 @@ from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.task import is_live, may_have_started, since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.core.update.update import deadline_ms
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task, Verdict
@@ -77,7 +77,7 @@ def _may_be_the_database(replicas: Replicas) -> bool:
     """Return whether it has data of its own, and depends on no service that keeps running."""
     conditions = {one.condition for one in replicas.service.spec.depends_on}
     has_server = bool(conditions - {DEPENDENCY_CONDITION_COMPLETED})
-    return not has_server and any(map(writes_data, replicas.tasks))
+    return not has_server and any(map(writes_exclusive_data, replicas.tasks))
 
 
 def _way_back(replicas: Replicas) -> str:

@@ -17,7 +17,7 @@ from swarmpy.core.model.task import (
     may_have_started,
 )
 from swarmpy.core.orchestrator.stop_first import may_be_running
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.pb.objects_pb2 import (
     DATA_CHECK_FINAL,
     DATA_CHECK_INTERIM,
@@ -51,7 +51,7 @@ def assess(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -
 
 def assess_tasks(tasks: Collection[Task], find_node: Callable[[str], Node | None]) -> Fallback:
     is_pending, requests = False, []
-    for task in sorted(filter(writes_data, tasks), key=oldest_first):
+    for task in sorted(filter(writes_exclusive_data, tasks), key=oldest_first):
         status, changes = task.status, None
         if is_terminated(task):
             changes = final_changes(task)
@@ -74,7 +74,7 @@ def assess_tasks(tasks: Collection[Task], find_node: Callable[[str], Node | None
 def may_still_write(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether a task of a version after the proven one can yet change the data."""
     unproven = (task for task in tasks if task.spec_version > service.proven_version)
-    return any(not is_terminated(task) and writes_data(task) for task in unproven)
+    return any(not is_terminated(task) and writes_exclusive_data(task) for task in unproven)
 
 
 def has_untouched_data(
@@ -89,7 +89,7 @@ def final_changes(task: Task) -> DataChanges | None:
     status = task.status
     if status.data_check == DATA_CHECK_FINAL:
         return status.data_changes if status.data_changes.ByteSize() else None
-    is_unknown = (may_have_started(task) or may_be_running(task)) and writes_data(task)
+    is_unknown = (may_have_started(task) or may_be_running(task)) and writes_exclusive_data(task)
     return DataChanges(error="its node has not compared them") if is_unknown else None
 
 

@@ -23,7 +23,7 @@ from swarmpy.core.model.service import is_job, rules_of
 from swarmpy.core.model.task import may_have_started
 from swarmpy.core.network.task_names import SHORT_ID_LENGTH, default_hostname
 from swarmpy.core.storage.anonymous import path_of
-from swarmpy.core.storage.model import writes_data, written_targets
+from swarmpy.core.storage.model import exclusive_targets, writes_exclusive_data
 from swarmpy.pb.objects_pb2 import Service, Task, Volume
 
 _TAG_PREFIX: Final = "hostname.v1."
@@ -40,7 +40,7 @@ def keeps_hostname(task: Task, service: Service) -> bool:
     if any(is_engine_socket(mount.source) for mount in bind_mounts(task.spec)):
         return False  # such tools pass their hostname to the engine as their container's id
     anonymous = (path_of(target) for target, name in task.anonymous_volumes.items() if name)
-    return bool(written_targets(task.spec, anonymous))
+    return bool(exclusive_targets(task.spec, anonymous))
 
 
 def slot_key(task: Task) -> str:
@@ -76,7 +76,7 @@ def _has_named_data(task: Task) -> bool:
     """Return whether a task may have written data under a hostname that its file does not set."""
     if task.spec.containers[0].hostname or not default_hostname(task):
         return False
-    return may_have_started(task) and writes_data(task)
+    return may_have_started(task) and writes_exclusive_data(task)
 
 
 def hostname_tags(hostnames: Mapping[str, str]) -> dict[str, str]:

@@ -18,6 +18,7 @@ from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
+    DATA_POLICY_FILES,
     DATA_POLICY_LOCAL,
     DATA_POLICY_SHARED,
     DATA_POLICY_UNSPECIFIED,
@@ -59,6 +60,9 @@ class Data(NamedTuple):
     path: str
     """Its host path, also if a volume binds that. Empty if the engine or a driver has the data."""
     policy: DataPolicy.ValueType
+    """What the file says about its location, if anything."""
+    has_plain_files: bool = False
+    """Whether the file says that several tasks may write to it, and any version can use it."""
 
     @property
     def key(self) -> str:
@@ -68,6 +72,11 @@ class Data(NamedTuple):
     @property
     def is_written(self) -> bool:
         return self.location is not Location.NOWHERE and not self.mount.read_only
+
+    @property
+    def is_exclusive(self) -> bool:
+        """Whether a second writer could corrupt it, and a new version could convert it."""
+        return self.is_written and not self.has_plain_files
 
 
 def classify(
@@ -80,6 +89,9 @@ def classify(
 
     `declared` is its volume, and `facts` are what the nodes that could run it have reported.
     """
+    has_plain_files = policy == DATA_POLICY_FILES
+    if has_plain_files:
+        policy = DATA_POLICY_UNSPECIFIED  # it is wherever other data would be
     spec = declared or VolumeSpec()
     path = mount.source if mount.type == MOUNT_TYPE_BIND else bound_path(spec)
     path = posixpath.normpath(path) if path else ""
@@ -94,7 +106,7 @@ def classify(
         location = Location.SHARED
     else:
         location = Location.NODE
-    return Data(mount, location, path, policy)
+    return Data(mount, location, path, policy, has_plain_files)
 
 
 def _are_shared(facts: Collection[DataFacts], *, is_path: bool) -> bool:
@@ -127,11 +139,17 @@ def written_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
     return {data.key for data in data_of(spec, find) if data.is_written and data.key}
 
 
-def written_targets(spec: TaskSpec, anonymous: Iterable[str] = ()) -> set[str]:
-    """Return the mount paths at which a task writes data, given those of its anonymous volumes."""
+def exclusive_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
+    """Like `written_keys`, without the mounts that are marked as `files`."""
+    return {data.key for data in data_of(spec, find) if data.is_exclusive and data.key}
+
+
+def exclusive_targets(spec: TaskSpec, anonymous: Iterable[str] = ()) -> set[str]:
+    """Return the mount paths of a task's exclusive data, given those of its anonymous volumes."""
     policies = {path: one for x in all_containers(spec) for path, one in x.data.items()}
-    kept = (x for x in map(mount_path, anonymous) if policies.get(x) != DATA_POLICY_DISPOSABLE)
-    return {*kept, *(mount_path(data.mount.target) for data in data_of(spec) if data.is_written)}
+    exempt = {DATA_POLICY_DISPOSABLE, DATA_POLICY_FILES}
+    kept = (path for path in map(mount_path, anonymous) if policies.get(path) not in exempt)
+    return {*kept, *(mount_path(data.mount.target) for data in data_of(spec) if data.is_exclusive)}
 
 
 def data_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
@@ -139,10 +157,10 @@ def data_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
     return {one.key for one in data_of(spec, find) if one.location is not Location.NOWHERE} - {""}
 
 
-def writes_data(task: Task) -> bool:
-    """Return whether a task can change data, also in a volume that its image declares."""
+def writes_exclusive_data(task: Task) -> bool:
+    """Return whether a task can change exclusive data, also in a volume of its image."""
     has_anonymous = task.status.has_anonymous_volumes or any(task.anonymous_volumes.values())
-    return has_anonymous or any(data.is_written for data in data_of(task.spec))
+    return has_anonymous or any(data.is_exclusive for data in data_of(task.spec))
 
 
 def keeps_data_on_node(task: Task) -> bool:

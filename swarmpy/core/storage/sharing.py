@@ -47,7 +47,7 @@ def concurrent_writers(
     """
     name, task = new.spec.name, new.spec.task
     for data in data_of(task, find) if _overlap(new, across_nodes=True) else ():
-        if not (data.key and data.is_written) or is_template(data.key + data.mount.sub_path):
+        if not (data.key and data.is_exclusive) or is_template(data.key + data.mount.sub_path):
             continue
         row = find(path_key(name, data.mount.source) if data.path else data.key) or Volume()
         is_shared = data.location is Location.SHARED or row.binding == VOLUME_BINDING_SHARED
@@ -97,7 +97,7 @@ def _common_data(one: Service, other: Service, find: VolumeLookup) -> Iterator[D
     written = {_place(data): data for data in data_of(other_task, find) if data.is_written}
     for data in data_of(task, find):
         theirs = written.get(_place(data))
-        if theirs is None or not (data.key and data.is_written):
+        if theirs is None or not (data.key and data.is_exclusive):
             continue
         if _may_be_separate(data, one, other, find):
             continue

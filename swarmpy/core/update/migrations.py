@@ -20,7 +20,7 @@ from swarmpy.core.model.task import is_running, since_ms
 from swarmpy.core.orchestrator.depends_on import ServiceByName, TasksOf, dependencies_of
 from swarmpy.core.status.migrations import migration_deadline_ms
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.core.storage.model import data_of, writes_data
+from swarmpy.core.storage.model import data_of, writes_exclusive_data
 from swarmpy.core.update.responses import Window, total
 from swarmpy.core.update.update import DEFAULT_PROGRESS_DEADLINE_S
 from swarmpy.pb.objects_pb2 import Revision, Service, Task, Verdict
@@ -73,9 +73,9 @@ def _may_be_database(service: Service, tasks_of: TasksOf) -> bool:
     """Return whether it keeps running and has data. Only its tasks show its image's volumes."""
     if runs_once(service):
         return False
-    if any(data.is_written for data in data_of(service.spec.task)):
+    if any(data.is_exclusive for data in data_of(service.spec.task)):
         return True
-    return any(map(writes_data, tasks_of(service)))
+    return any(map(writes_exclusive_data, tasks_of(service)))
 
 
 def accepts_connections(task: Task) -> bool:

@@ -4,9 +4,11 @@ import re
 from collections.abc import Collection, Iterable
 
 from swarmpy.core.model.pod import all_containers, mount_path
+from swarmpy.core.storage.directories import is_database
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
+    DATA_POLICY_FILES,
     DATA_POLICY_LOCAL,
     DATA_POLICY_PROJECT,
     DATA_POLICY_SHARED,
@@ -21,8 +23,9 @@ DATA_POLICIES = {
     "shared": DATA_POLICY_SHARED,
     "disposable": DATA_POLICY_DISPOSABLE,
     "project": DATA_POLICY_PROJECT,
+    "files": DATA_POLICY_FILES,
 }
-DATA_CHOICES = "local, shared, disposable or project"
+DATA_CHOICES = "local, shared, disposable, project or files"
 TMPFS_OPTION = re.compile(
     r"exec|suid|dev|a?sync|dirsync|(no)?(mand|(dir|rel|strict)?atime)"
     r"|[ug]id=[0-9]{1,10}|nr_(inodes|blocks)=[0-9]{1,12}[kmgKMG]?"
@@ -61,6 +64,9 @@ def check_data_policies(container: ContainerSpec, errors: ErrorList) -> None:
             errors.reject("data", f"has {path!r}, which is a tmpfs and keeps no data", "remove it")
         elif path in volumes and policy == DATA_POLICY_PROJECT:
             errors.reject("data", f"has project for {path!r}, which is a volume", "remove it")
+        elif policy == DATA_POLICY_FILES and is_database(TaskSpec(containers=[container]), path):
+            problem = f"has files for {path!r}, which holds a database"
+            errors.reject("data", problem, "remove it: only one task may write to a database")
         elif policy not in DATA_POLICIES.values():
             errors.add("data", f"has {policy} for {path!r}", DATA_CHOICES, "correct it")
 
@@ -80,7 +86,7 @@ def check_data_of_volumes(task: TaskSpec, bound: Collection[str], errors: ErrorL
         for mount in container.mounts if container.data else ():
             policy = container.data.get(mount_path(mount.target), DATA_POLICY_LOCAL)
             is_bound = mount.type == MOUNT_TYPE_VOLUME and mount.source in bound
-            if is_bound and policy != DATA_POLICY_LOCAL:
+            if is_bound and policy not in {DATA_POLICY_LOCAL, DATA_POLICY_FILES}:
                 errors.reject(
                     "data",
                     f"of {mount.target} cannot be shared or disposable, because volume "

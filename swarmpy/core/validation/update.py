@@ -2,7 +2,7 @@
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import GLOBAL, REPLICATED
-from swarmpy.core.storage.model import written_keys
+from swarmpy.core.storage.model import exclusive_keys
 from swarmpy.core.update.canary import has_route
 from swarmpy.core.update.strategies import has_budgets
 from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, ErrorList
@@ -113,8 +113,8 @@ def _exclusive_use(spec: ServiceSpec) -> tuple[str, str]:
         if port.mode == PUBLISH_MODE_HOST and port.published:
             return f"it publishes host port {port_name(port.protocol, port.published)}", ""
     overlaps = spec.update.order == UPDATE_ORDER_START_FIRST or _is_nonzero(spec.update.max_surge)
-    if not overlaps and (written := written_keys(spec.task)):
-        remedy = ", mount it read-only, or set order: start-first if two tasks can share it"
+    if not overlaps and (written := exclusive_keys(spec.task)):
+        remedy = ", mount it read-only, or mark it as files in x-swarmpy.data if tasks can share it"
         return f"it writes to {min(written)}", remedy
     return "", ""
 

@@ -9,7 +9,7 @@ from functools import partial
 from swarmpy.core.model.binds import is_within
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.volumes import GENERATED_NAME
-from swarmpy.core.storage.model import Location, data_of, written_targets
+from swarmpy.core.storage.model import Location, data_of, exclusive_targets
 from swarmpy.pb.objects_pb2 import NodeFault, Task
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import (
@@ -86,7 +86,7 @@ def _writers(containers: Iterable[Json], tasks: Iterable[Task]) -> dict[str, Tas
         sources = _writable_sources(container)
         anonymous = (path for path, source in sources.items() if GENERATED_NAME.fullmatch(source))
         shared = (one.mount.target for one in data_of(task.spec) if one.location is Location.SHARED)
-        targets = written_targets(task.spec, anonymous).difference(map(mount_path, shared))
+        targets = exclusive_targets(task.spec, anonymous).difference(map(mount_path, shared))
         for target in sorted(targets & sources.keys()):
             writers[sources[target]] = task
     return writers

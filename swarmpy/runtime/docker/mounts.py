@@ -6,7 +6,7 @@ from docker import APIClient
 
 from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.volumes import GENERATED_NAME, bound_path
-from swarmpy.core.storage.model import written_targets
+from swarmpy.core.storage.model import exclusive_targets
 from swarmpy.core.storage.writers import MountConflict, shared_source, slots_overlap
 from swarmpy.errors import WrongState
 from swarmpy.pb.specs_pb2 import TaskSpec, VolumeSpec
@@ -48,7 +48,7 @@ async def written_paths(engine: Engine, spec: TaskSpec, inspected: Json) -> list
     Raises:
         WrongState: some of that data is not in a directory of this host.
     """
-    targets, found = written_targets(spec, anonymous_mounts(inspected)), []
+    targets, found = exclusive_targets(spec, anonymous_mounts(inspected)), []
     for mount in inspected["Mounts"] or ():
         target, path = mount_path(mount["Destination"]), mount["Source"]
         if target not in targets:

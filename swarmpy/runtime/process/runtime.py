@@ -36,7 +36,7 @@ from swarmpy.core.health.check import Health, schedule_of
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
-from swarmpy.core.storage.model import written_targets
+from swarmpy.core.storage.model import exclusive_targets
 from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.core.storage.writers import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
@@ -342,7 +342,7 @@ class ProcessRuntime:
         mounts = [
             (target, f"{self._file_directories(directory)[0]}{target}")
             for directory in directories_of(self._root, task.id)
-            for target in written_targets(directory.task().spec)
+            for target in exclusive_targets(directory.task().spec)
         ]
         return await FileBaseline.take(mounts, saved=saved)
 

@@ -29,7 +29,7 @@ from swarmpy.core.findings.causes import coded, set_message
 from swarmpy.core.health.decision import DATA_WAIT_MS
 from swarmpy.core.orchestrator.kept_containers import is_replacement
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
@@ -77,7 +77,7 @@ def begin_task_trial(task: Task, status: TaskStatus) -> None:
 
     With data, the closed ports of a reused container prove nothing: it may be recovering.
     """
-    may_recover = writes_data(task) and not is_replacement(task)
+    may_recover = writes_exclusive_data(task) and not is_replacement(task)
     listening = None if may_recover else task.previous_listening
     begin_trial(status.offline_restarts, TaskStatus(listening=listening))
 
@@ -104,7 +104,7 @@ def check_earlier_ports(
         return replace(check, has_earlier_ports=True)
     waited_ms = now_ms - _run_start_ms(status, now_ms)
     limit_ms = listen_limit_ms(status.listening, has_started=False)
-    if writes_data(task):
+    if writes_exclusive_data(task):
         limit_ms = DATA_WAIT_MS
     if waited_ms >= limit_ms and not task.health_rule.policy.never:
         error = f"it no longer listens on {describe_ports(closed)}"

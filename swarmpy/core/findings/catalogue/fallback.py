@@ -5,10 +5,12 @@ from swarmpy.core.findings.finding import risk, warning
 STAYS_DOWN = warning(
     "StaysDown",
     "{object} {state_text}, because the failed version may have converted its data: {changes}",
+    "if these are only uploads, mark their mount as files in x-swarmpy.data for later releases; "
     "if the previous version can use that data, run: {command} --accept OldVersionOnChangedData",
     meaning="The failed version may have converted its data, so the previous one does not start. "
     "The service stays down, or keeps answering with errors. If the previous version can use that "
-    "data, run the rollback that the message names.",
+    "data, run the rollback that the message names. A mount that holds only plain files, such as "
+    "uploads, prevents no rollback once it is marked as `files` in `x-swarmpy.data`.",
 )
 KEEPS_RUNNING = warning(
     "KeepsRunning",

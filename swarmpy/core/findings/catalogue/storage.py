@@ -37,7 +37,8 @@ INITIAL_PASSWORD_CHANGED = risk(
 CONCURRENT_WRITERS = risk(
     "ConcurrentWriters",
     "several tasks of {object} can write to {source} at {path} at once, which corrupts a database",
-    "unless they can share these files, {remedy_text}",
+    "{remedy_text}; or, if it holds only plain files such as uploads, mark it as files in "
+    "x-swarmpy.data",
     meaning="Replicas or start-first updates let several tasks write to a database, or to data "
     "that had one writer.",
 )
@@ -45,7 +46,8 @@ SECOND_SERVICE_WRITES = risk(
     "SecondServiceWrites",
     "{object} and {service} run the same program, and would both write to {source} at {path}, "
     "which corrupts a database",
-    "unless they can share these files, give {object} a volume of its own",
+    "give {object} a volume of its own; or, if it holds only plain files such as uploads, mark it "
+    "as files in x-swarmpy.data",
     code="ConcurrentWriters",
 )
 ANONYMOUS_DATA_LEFT = risk(

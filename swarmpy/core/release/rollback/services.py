@@ -55,7 +55,7 @@ from swarmpy.core.release.verdict import (
 )
 from swarmpy.core.stack.retirement import claims_of, takes_unserved_port
 from swarmpy.core.storage.changed_data import assess, describe_changes, may_still_write
-from swarmpy.core.storage.model import writes_data, written_keys
+from swarmpy.core.storage.model import exclusive_keys, writes_exclusive_data, written_keys
 from swarmpy.core.storage.passwords import Version, replaced_passwords
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.core.update.migrations import accepts_connections
@@ -260,7 +260,7 @@ class Rollback:
 
     def _has_data(self, service: Service) -> bool:
         """Return whether the service has data that a rollback must protect."""
-        return any(map(writes_data, self._state.tasks[service.id]))
+        return any(map(writes_exclusive_data, self._state.tasks[service.id]))
 
     def _versions_since(self, service: Service) -> int:
         return service.spec_version - self._revision.spec_versions[service.spec.name]
@@ -453,7 +453,7 @@ class Rollback:
         """Name a service that keeps its new version, and calls this one or shares its data."""
         leaves_network = networks_of([service.spec]) - networks_of([target])
         dependents = {entry.name for entry, _ in self._dependents(service)}
-        data = written_keys(target.task, self._find)
+        data = exclusive_keys(target.task, self._find)
         for entry, row in self._changed:
             keeps_update = entry.kept_because and row.proven_version
             if not keeps_update or runs_to_completion(row):

@@ -28,7 +28,12 @@ from swarmpy.pb.binds_pb2 import (
     FileTree,
 )
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, DATA_POLICY_PROJECT, DATA_POLICY_SHARED
+from swarmpy.pb.specs_pb2 import (
+    DATA_POLICY_FILES,
+    DATA_POLICY_LOCAL,
+    DATA_POLICY_PROJECT,
+    DATA_POLICY_SHARED,
+)
 from swarmpy.pb.types_pb2 import FileReference, ProjectFiles
 
 SHOWN_FILES_MAX: Final = 20
@@ -242,7 +247,8 @@ class Follower:
 
     @property
     def _is_data(self) -> bool:
-        return not self.source.policies.isdisjoint({DATA_POLICY_LOCAL, DATA_POLICY_SHARED})
+        policies = {DATA_POLICY_LOCAL, DATA_POLICY_SHARED, DATA_POLICY_FILES}
+        return not self.source.policies.isdisjoint(policies)
 
     @property
     def _created(self) -> set[str]:

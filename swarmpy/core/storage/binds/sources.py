@@ -18,7 +18,14 @@ from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.storage.binds.tree import check_tree, files_digest, has_content, is_directory
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.binds_pb2 import BindSource
-from swarmpy.pb.specs_pb2 import DATA_POLICY_LOCAL, ContainerSpec, ServiceSpec, StackSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import (
+    DATA_POLICY_FILES,
+    DATA_POLICY_LOCAL,
+    ContainerSpec,
+    ServiceSpec,
+    StackSpec,
+    TaskSpec,
+)
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
 
 PROJECTS_DIRECTORY: Final = binds.PROJECTS_DIRECTORY
@@ -86,13 +93,14 @@ class Source:
 
     @property
     def can_travel(self) -> bool:
-        """Whether a read-only copy can replace it. A writable file is data if empty or `local`."""
+        """Whether a read-only copy can replace it. A writable file is data if empty or marked."""
         content = self.project.content
         if not (content.entries and self.stable_path):
             return False
         if not self.is_writable:
             return True
-        is_data = DATA_POLICY_LOCAL in self.policies or not has_content(content)
+        is_marked = not self.policies.isdisjoint({DATA_POLICY_LOCAL, DATA_POLICY_FILES})
+        is_data = is_marked or not has_content(content)
         return not (is_data or is_directory(content))
 
     @property

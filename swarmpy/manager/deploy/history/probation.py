@@ -28,7 +28,7 @@ from swarmpy.core.release.verdict import (
     start_of,
 )
 from swarmpy.core.status.crashes import has_crashed
-from swarmpy.core.storage.model import writes_data
+from swarmpy.core.storage.model import writes_exclusive_data
 from swarmpy.manager.deploy.history.service_revisions import current_revision
 from swarmpy.manager.deploy.history.stored import releases_of
 from swarmpy.pb.objects_pb2 import (
@@ -231,7 +231,7 @@ def _target_before(
     """Return the working revision before a version, which is empty for a new service."""
     if service.proven_version < version:
         return _proven_revision(service, history)
-    has_data = any(map(writes_data, view.tasks.by("service_id", service.id)))
+    has_data = any(map(writes_exclusive_data, view.tasks.by("service_id", service.id)))
     if has_data:
         return None  # that version's changes to the data are unknown
     if version == 1:

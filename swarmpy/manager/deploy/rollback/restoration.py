@@ -20,7 +20,7 @@ from swarmpy.core.release.history import file_ids
 from swarmpy.core.release.rollback.target import NO_SERVICE, RollbackTarget, rollback_spec
 from swarmpy.core.routes.hosts.host_claims import covering_patterns, patterns_of
 from swarmpy.core.stack.route_succession import match_set, remainder
-from swarmpy.core.storage.model import written_keys
+from swarmpy.core.storage.model import exclusive_keys, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.errors import InUse, NotFound
 from swarmpy.manager.deploy.rollback.exclusions import is_cron_job_of, is_idle
@@ -290,7 +290,7 @@ class Restorer:
     ) -> str:
         """The changes of a run to its data are not observed, so every run counts as one."""
         find = volume_finder(self._view)
-        data = {key for one in jobs for key in written_keys(one.job.task, find)}
+        data = {key for one in jobs for key in exclusive_keys(one.job.task, find)}
         for name, spec in self._new_writers(before):
             has_anonymous = name in before and self._view.volumes.by("workload", name)
             if has_anonymous or shared_source(data, written_keys(spec.task, find)):

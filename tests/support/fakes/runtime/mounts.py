@@ -10,7 +10,7 @@ from swarmpy.core.model.binds import TIMEZONE_PATH, delivered_mounts
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.storage.model import written_targets
+from swarmpy.core.storage.model import exclusive_targets
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Clock
 from swarmpy.pb.binds_pb2 import (
@@ -240,7 +240,9 @@ class FakeMounts:
         mounts = [
             (target, files)
             for fake in fakes
-            for target in sorted(written_targets(fake.task.spec, self._containers[fake].anonymous))
+            for target in sorted(
+                exclusive_targets(fake.task.spec, self._containers[fake].anonymous)
+            )
             if (files := self.files_at(fake, target)) is not None
         ]
         own = {
