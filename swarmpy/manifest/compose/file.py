@@ -41,6 +41,7 @@ from swarmpy.manifest.compose.service.dependencies import (
     default_restart_policy,
 )
 from swarmpy.manifest.compose.service.jobs import read_job
+from swarmpy.manifest.compose.service.order import choose_orders
 from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.compose.service.shared_images import separate_builds
 from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
@@ -182,9 +183,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     separate_builds([*workloads.values(), *(workload for _, workload in jobs)], context)
     added_volumes = share_mounts(workloads, (workload for _, workload in jobs), context)
     propose_gateways(networks, specs.values())
-    for name, profiles in inactive.items():
-        _warn_inactive(sections[name], profiles, context)
-        del specs[name], sections[name]
+    _drop_inactive(inactive, specs, sections, context)
     default_restart_policy(specs, sections)
     check_addresses(specs, networks.specs, sections)
     services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
@@ -199,10 +198,12 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     check_dependencies(specs.values(), cron_names, inactive, sections, context)
     entry_points = _read_entry_points(file)
     routes = read_routes(sections, specs | joined, declarations.secrets, entry_points, context)
+    lasting = {name: spec for name, spec in specs.items() if spec.name not in cron_names}
+    choose_orders(lasting, sections, context)
     deployed = [*specs.values(), *(cron_job.job for cron_job in cron_jobs)]
     stack = StackSpec(
         name=context.stack,
-        services=[spec for spec in specs.values() if spec.name not in cron_names],
+        services=lasting.values(),
         cron_jobs=cron_jobs,
         networks=_used_networks(networks.specs, context, deployed),
         volumes=volumes + _used_volumes(added_volumes, deployed),
@@ -379,6 +380,17 @@ def _with_profile_choice(
             yield name, Reader(tree, section.path, section.problems)
         else:
             yield name, section
+
+
+def _drop_inactive(
+    inactive: Mapping[str, list[str]],
+    specs: dict[str, ServiceSpec],
+    sections: dict[str, Reader],
+    context: Context,
+) -> None:
+    for name, profiles in inactive.items():
+        _warn_inactive(sections[name], profiles, context)
+        del specs[name], sections[name]
 
 
 def _warn_inactive(section: Reader, profiles: list[str], context: Context) -> None:

@@ -45,6 +45,9 @@ INACTIVE_PROFILE = _note("InactiveProfile", meaning="A service's profile is not 
 CRON_RUNS_IN_UTC = _note(
     "CronRunsInUtc", meaning="A cron job sets `TZ`, but its schedule has no time zone."
 )
+UPDATE_ORDER = _note(
+    "UpdateOrder", meaning="Whether the updates of a built service start or stop first, and why."
+)
 CONTENT_KEPT = _note("ContentKept", meaning="A config or secret keeps its deployed content.")
 SOURCE_NOT_STORED = _note("SourceNotStored", meaning="The stack does not store the file's text.")
 PRIVILEGED = _note("Privileged", meaning="A container has root access to its node.")
