@@ -1,7 +1,10 @@
 """Handlers that roll back, pause, resume, promote and restart services, and list revisions."""
 
+from copy import deepcopy
+
 from swarmpy.core.auth.masks import Masks
 from swarmpy.core.model.canary import can_promote
+from swarmpy.core.model.file_versions import following_references, newest_of
 from swarmpy.core.model.references import resolve_references
 from swarmpy.core.update.canary import promote
 from swarmpy.errors import NotFound, WrongState
@@ -18,8 +21,8 @@ from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.deploy.history.probation import continue_probation
-from swarmpy.manager.deploy.history.service_revisions import good_revision_instead, reopen_verdict
+from swarmpy.manager.deploy.history.probation import continue_probation, good_revision_instead
+from swarmpy.manager.deploy.history.service_revisions import reopen_verdict
 from swarmpy.manager.events import record_service_update
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.queries.stack_variables import values_to_hide
@@ -34,6 +37,7 @@ from swarmpy.pb.control_pb2 import (
     RollbackServiceRequest,
 )
 from swarmpy.pb.objects_pb2 import Revision, Service
+from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -68,8 +72,7 @@ class Rollouts:
                     swap_with_previous(service, digests, tx.view, self._ctx.now_ms)
                 else:
                     if good := good_revision_instead(tx.view, service):
-                        spec = resolve_references(good.spec, names_for(good.spec, tx.view))
-                        service.previous_spec.CopyFrom(spec)
+                        service.previous_spec.CopyFrom(_with_todays_files(tx.view, good.spec))
                         digests = digests_of_revision(tx.view, service, good.spec, good.number)
                     roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
@@ -149,6 +152,16 @@ def _revision(view: View, service: Service, number: int) -> Revision:
             remedy=f"swarmpy service history {service.spec.name}",
         )
     return found
+
+
+def _with_todays_files(view: View, spec: ServiceSpec) -> ServiceSpec:
+    """Return an earlier spec that keeps the rotations of its configs and secrets."""
+    spec = deepcopy(spec)
+    for table, reference in following_references(spec.task):
+        newest = newest_of(view.table(table).by("family", reference.name))
+        if newest is not None and newest.is_rotated:
+            reference.id = newest.id
+    return resolve_references(spec, names_for(spec, view))
 
 
 def _require_previous(service: Service) -> None:

@@ -140,6 +140,29 @@ def restarted_revision(view: View, service: Service) -> Revision | None:
     return None
 
 
+def good_revision_instead(view: View, service: Service) -> Revision | None:
+    """Return the last revision that succeeded, if the service's previous spec has failed since."""
+    current = current_revision(view, service)
+    if current is None:
+        return None
+
+    def has_failed(row: Revision) -> bool:
+        if row.verdict.outcome == REVISION_OUTCOME_FAILED:
+            return True
+        # A rotation continues the probation, so only the last revision of a release has its end.
+        is_unproven = row.number > service.proven_revision
+        is_failing = current.verdict.outcome == REVISION_OUTCOME_FAILED
+        return is_unproven and is_failing and is_same_release(view, service, row, current)
+
+    history = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
+    earlier = [row for row in history if row.number < current.number]
+    previous = next((row for row in earlier if row.spec.task == service.previous_spec.task), None)
+    if previous is None or not has_failed(previous):
+        return None
+    before = (row for row in earlier if row.number < previous.number and not has_failed(row))
+    return next((row for row in before if row.verdict.outcome == REVISION_OUTCOME_SUCCEEDED), None)
+
+
 def attribute_failure(
     view: View, service: Service, failed: Verdict
 ) -> ProveRevision | JoinRelease | SetVerdict | None:

@@ -88,17 +88,6 @@ def current_revision(view: View, service: Service) -> Revision | None:
     return next((row for row in rows if row.number == service.revision), None)
 
 
-def good_revision_instead(view: View, service: Service) -> Revision | None:
-    """Return the last revision that succeeded, if the service's previous spec has failed since."""
-    rows = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
-    earlier = [row for row in rows if row.number < service.revision]
-    previous = next((row for row in earlier if row.spec.task == service.previous_spec.task), None)
-    if previous is None or previous.verdict.outcome != REVISION_OUTCOME_FAILED:
-        return None
-    before = (row for row in earlier if row.number < previous.number)
-    return next((row for row in before if row.verdict.outcome == REVISION_OUTCOME_SUCCEEDED), None)
-
-
 def verdict_of(view: View, service: Service) -> Verdict:
     """Return the verdict of a service's current version. It is empty if none is stored."""
     return (current_revision(view, service) or Revision()).verdict
