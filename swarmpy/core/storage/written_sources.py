@@ -82,4 +82,6 @@ def is_disk_missing(recorded: SourceState, current: SourceState) -> bool:
 
 def source_remedy(path: str, node: str) -> str:
     accept = shlex.join(["swarmpy", "volume", "reattach", path, node])
-    return f"mount its disks as they were; or, to continue with what it has now, run: {accept}"
+    return (
+        f"mount its disks as before; or, to continue without the files it last had, run: {accept}"
+    )

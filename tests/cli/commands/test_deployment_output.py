@@ -116,8 +116,9 @@ def test_a_failed_build_is_printed_once_before_the_error(deploy, tmp_path, flags
     (tmp_path / "bin/fails").touch()
     code, screen = run_on_screen(*deploy, *flags)
     assert code == 1
-    assert screen.rows[:2] == ["#5 [2/2] RUN make", "#5 0.1 compiling"]
-    assert screen.rows[2].startswith("error: image shop-web: `docker build` failed")
+    rows = [row for row in screen.rows if not row.startswith("note: ")]
+    assert rows[:2] == ["#5 [2/2] RUN make", "#5 0.1 compiling"]
+    assert rows[2].startswith("error: image shop-web: `docker build` failed")
 
 
 @pytest.mark.slow
