@@ -186,8 +186,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     _drop_inactive(inactive, specs, sections, context)
     default_restart_policy(specs, sections)
     check_addresses(specs, networks.specs, sections)
-    services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
-    warn_of_differences(Project(context.stack, services, networks.specs, declarations))
+    warn_of_differences(_project(specs, sections, networks.specs, declarations, context))
     set_engine_names(file, specs, sections)
     joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
@@ -380,6 +379,17 @@ def _with_profile_choice(
             yield name, Reader(tree, section.path, section.problems)
         else:
             yield name, section
+
+
+def _project(
+    specs: Mapping[str, ServiceSpec],
+    sections: Mapping[str, Reader],
+    networks: list[NetworkSpec],
+    declarations: Declarations,
+    context: Context,
+) -> Project:
+    services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
+    return Project(context.stack, services, networks, declarations)
 
 
 def _drop_inactive(
