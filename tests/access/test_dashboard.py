@@ -52,10 +52,10 @@ EXPECTED_VIEWS = {
         "view", "failed_deployment stack stack_commits stack_history stack_log_sources", id="NS"
     ),
     **rows("view", "service service_history service_configuration placement", id="NS_web"),
-    **rows("view", "graphs graph_marks task_choices", service="NS_web"),
+    **rows("view", "graphs graph_marks requests task_choices", service="NS_web"),
     **rows("view", "task last_output", id="NS-task"),
     **rows("view", "previous_run", task="NS-task"),
-    **rows("view", "logs", target="NS_web"),
+    **rows("view", "logs log_page", target="NS_web"),
     **rows("view", "cron_job", name="NS_nightly"),
     **rows("view", "restore_points stack_variables", name="NS"),
     **rows("edit", "stack_source", name="NS"),

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.dashboard.pages import logs
+from swarmpy.dashboard import log_reader
 from swarmpy.errors import NotFound, Unavailable
 from swarmpy.manifest.load import load_stack, load_stack_text
 from swarmpy.pb.control_pb2 import LogsResponse
@@ -333,12 +333,12 @@ async def test_the_logs_of_a_stack_continue_if_one_fails_and_all_are_closed() ->
         finally:
             closed.append(target)
 
-    found = [item async for item in logs._merged(open_log, ["a", "gone", "b"])]
+    found = [item async for item in log_reader.merged(open_log, ["a", "gone", "b"])]
     assert sorted(line.task_id for item in found for line in item.lines) == ["a", "b"]
     assert [warning for item in found for warning in item.warnings] == ["gone"]
     with pytest.raises(Unavailable):
-        _ = [item async for item in logs._merged(open_log, ["endless", "offline"])]
-    merged = logs._merged(open_log, ["endless", "endless"])
+        _ = [item async for item in log_reader.merged(open_log, ["endless", "offline"])]
+    merged = log_reader.merged(open_log, ["endless", "endless"])
     await anext(merged)
     await merged.aclose()
     assert closed.count("endless") == 3

@@ -58,6 +58,8 @@ export interface Paged<Row> {
   total: number;
   offset: number;
   limit: number;
+  /** Why rows may be missing. */
+  warnings?: string[];
 }
 
 /** A live table that the server searches and pages. `filters` are shown beside the search field. */
@@ -81,6 +83,7 @@ export function PagedTable<Row>(
         {props.filters}
         {view.data && <Pager page={view.data} onChange={setOffset} />}
       </div>
+      <Warnings texts={view.data?.warnings ?? []} />
       <Loaded view={view}>
         {({ rows }) => (
           <Table {...props} rows={rows} empty={search ? "Nothing matches." : props.empty} />
@@ -90,6 +93,20 @@ export function PagedTable<Row>(
   );
 }
 
+/** Says below a toolbar why results may be incomplete. */
+export function Warnings({ texts }: { texts: string[] }) {
+  return (
+    <>
+      {texts.map((text) => (
+        <p key={text} class="toolbar-warning">
+          Warning: {text}
+        </p>
+      ))}
+    </>
+  );
+}
+
+/** The buttons are not `disabled`, because one that is would lose the keyboard's focus. */
 export function Pager(props: { page: Paged<unknown>; onChange: (offset: number) => void }) {
   const { offset, limit, total } = props.page;
   if (total <= limit) return <span class="pager">{count(total)} total</span>;
@@ -100,16 +117,16 @@ export function Pager(props: { page: Paged<unknown>; onChange: (offset: number) 
       <button
         type="button"
         aria-label="Previous page"
-        disabled={offset === 0}
-        onClick={() => props.onChange(offset - limit)}
+        aria-disabled={offset === 0}
+        onClick={() => offset > 0 && props.onChange(offset - limit)}
       >
         <Icon of={ChevronLeft} />
       </button>
       <button
         type="button"
         aria-label="Next page"
-        disabled={end === total}
-        onClick={() => props.onChange(end)}
+        aria-disabled={end === total}
+        onClick={() => end < total && props.onChange(end)}
       >
         <Icon of={ChevronRight} />
       </button>

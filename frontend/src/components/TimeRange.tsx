@@ -1,12 +1,24 @@
-// The time range of logs or events, which the URL has as `since` and `until` in Unix milliseconds.
-import { useQuery } from "../router";
+// The time that a page's tabs show. The URL has it in Unix milliseconds: a range from `since` to
+// `until`, and the time `at` that was selected in a graph.
+import { useRef } from "preact/hooks";
+import { setQuery, useQuery, useRoute } from "../router";
 
-/** Returns the range, in which 0 means no limit. */
+/** Returns the range, in which 0 means no limit, and the selected time or 0. */
 export function useTimeRange() {
   const since = parseTime(useQuery("since")[0]);
   const until = parseTime(useQuery("until")[0]);
-  return { since, until, isSet: since > 0 || until > 0 };
+  const at = parseTime(useQuery("at")[0]);
+  return { since, until, at, isSet: since > 0 || until > 0 };
 }
+
+/** Returns the parameters with which a link keeps the time. `range` is that of the graphs. */
+export function useTimeQuery(): Record<string, string> {
+  const { query } = useRoute();
+  const names = ["since", "until", "at", "range"];
+  return Object.fromEntries(names.map((name) => [name, query.get(name) ?? ""]));
+}
+
+export const clearTimeRange = () => setQuery({ since: "", until: "", at: "" });
 
 const YEAR_10000_MS = 253402300800000;
 
@@ -17,22 +29,21 @@ function parseTime(text: string): number {
 
 export function TimeRange() {
   const { since, until, isSet } = useTimeRange();
-  const setSince = useQuery("since")[1];
-  const setUntil = useQuery("until")[1];
+  const group = useRef<HTMLDivElement>(null);
   function clear() {
-    setSince("");
-    setUntil("");
+    group.current?.querySelector("input")?.focus(); // the button disappears
+    clearTimeRange();
   }
   return (
-    <>
-      <TimeInput label="From" ms={since} onChange={setSince} />
-      <TimeInput label="To" ms={until} onChange={setUntil} />
+    <div class="time-range" ref={group}>
+      <TimeInput label="From" ms={since} onChange={(ms) => setQuery({ since: ms, at: "" })} />
+      <TimeInput label="To" ms={until} onChange={(ms) => setQuery({ until: ms, at: "" })} />
       {isSet && (
         <button type="button" onClick={clear}>
           Clear range
         </button>
       )}
-    </>
+    </div>
   );
 }
 

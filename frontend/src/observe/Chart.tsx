@@ -17,6 +17,8 @@ export interface Mark {
   at_ms: number;
   kind: "deployment" | "rollback" | "problem";
   text: string;
+  /** The ID of its event, or "". */
+  event: string;
 }
 export interface Graph {
   title: string;

@@ -1,8 +1,9 @@
 // The Graphs tab: a range of time, what happened in it, and links to the logs of a selected time.
 import { Card, Empty, Loaded, Notice } from "../components/basics";
+import { clearTimeRange, useTimeQuery, useTimeRange } from "../components/TimeRange";
 import { bytes, capitalize, duration } from "../format";
 import { useView } from "../live";
-import { href, useQuery, useRoute } from "../router";
+import { href, setQuery, useQuery, useRoute } from "../router";
 import { Chart, type Graph, type History, type Mark, timeText } from "./Chart";
 
 interface Subject {
@@ -11,10 +12,16 @@ interface Subject {
   node?: string;
 }
 
+/** The other tabs that can show a selected time. */
+interface Destinations {
+  hasLogs?: boolean;
+  hasRequests?: boolean;
+}
+
 const RANGES = ["hour", "day", "week", "month"];
 const MARK_KINDS = ["deployment", "rollback", "problem"];
 const MARKS_LISTED = 10;
-/** Logs and events are opened for the selected step and this much on both sides. */
+/** Events and requests are shown for the selected step and this much on both sides. */
 const MARGIN_MS = 120_000;
 
 const short = (value: number) => String(Number(value.toPrecision(3)));
@@ -66,7 +73,7 @@ const REQUEST_GRAPHS: Graph[] = [
   },
 ];
 
-export function Graphs({ subject, hasLogs = false }: { subject: Subject; hasLogs?: boolean }) {
+export function Graphs({ subject, ...destinations }: { subject: Subject } & Destinations) {
   const [asked, setRange] = useQuery("range");
   const ranges = subject.task ? ["hour"] : RANGES;
   const range = ranges.includes(asked) ? asked : "hour";
@@ -101,7 +108,7 @@ export function Graphs({ subject, hasLogs = false }: { subject: Subject; hasLogs
             subject={subject}
             history={found}
             marks={marks.filter((mark) => mark.at_ms >= found.since_ms)}
-            hasLogs={hasLogs}
+            destinations={destinations}
           />
         )}
       </Loaded>
@@ -109,12 +116,20 @@ export function Graphs({ subject, hasLogs = false }: { subject: Subject; hasLogs
   );
 }
 
-function Charts(props: { subject: Subject; history: History; marks: Mark[]; hasLogs: boolean }) {
+function Charts(props: {
+  subject: Subject;
+  history: History;
+  marks: Mark[];
+  destinations: Destinations;
+}) {
   const { subject, history, marks } = props;
-  const [at, setAt] = useQuery("at");
-  const isInRange = Number(at) >= history.since_ms && Number(at) <= history.until_ms + MARGIN_MS;
-  const selected = isInRange ? Math.round(Number(at)) : undefined;
-  const select = (at_ms?: number) => setAt(at_ms === undefined ? "" : String(at_ms));
+  const { at } = useTimeRange();
+  const isInRange = at >= history.since_ms && at <= history.until_ms + MARGIN_MS;
+  const selected = isInRange ? at : undefined;
+  function select(at_ms?: number) {
+    if (at_ms === undefined) clearTimeRange();
+    else setQuery(queryAround(at_ms, history.step_ms));
+  }
   const chart = (graph: Graph) => (
     <Chart
       key={graph.series[0]?.[0]}
@@ -149,14 +164,7 @@ function Charts(props: { subject: Subject; history: History; marks: Mark[]; hasL
         </Card>
       )}
       <MarkList history={history} marks={marks} selected={selected} onSelect={select} />
-      {selected !== undefined && (
-        <Selection
-          at_ms={selected}
-          history={history}
-          hasLogs={props.hasLogs}
-          onClear={() => select()}
-        />
-      )}
+      {selected !== undefined && <Selection at_ms={selected} {...props.destinations} />}
     </>
   );
 }
@@ -184,10 +192,18 @@ function explanation(subject: Subject, { values, peaks, step_ms }: History): str
   return sentences.join(" ");
 }
 
-function periodAround(at_ms: number, { step_ms }: History): [since: number, until: number] {
-  const start = at_ms - (at_ms % step_ms);
-  return [start - MARGIN_MS, start + step_ms + MARGIN_MS];
+/** Returns the URL's parameters for a time, and for the period that its value in a graph covers. */
+function queryAround(at_ms: number, step_ms: number) {
+  const start_ms = at_ms - (at_ms % step_ms);
+  return {
+    at: String(at_ms),
+    since: String(start_ms - MARGIN_MS),
+    until: String(start_ms + step_ms + MARGIN_MS),
+  };
 }
+
+/** A group shows only its newest message, which may not be that of the selected crash. */
+const EVENTS_TAB = { tab: "events", ungrouped: "1" };
 
 /** Lists the newest marks, or those that are nearest to the selected time. */
 function MarkList(props: {
@@ -196,7 +212,11 @@ function MarkList(props: {
   selected?: number;
   onSelect: (at_ms: number) => void;
 }) {
+  const { path } = useRoute();
+  const time = useTimeQuery();
   if (!props.marks.length) return null;
+  const eventLink = ({ at_ms, event }: Mark) =>
+    href(path, { ...EVENTS_TAB, ...time, ...queryAround(at_ms, 1), event });
   const distance = (mark: Mark) =>
     Math.abs(mark.at_ms - (props.selected ?? props.history.until_ms));
   const listed = [...props.marks]
@@ -219,8 +239,9 @@ function MarkList(props: {
               class={`ghost mark ${mark.kind}`}
               onClick={() => props.onSelect(mark.at_ms)}
             >
-              <time>{timeText(mark.at_ms)}</time> {capitalize(mark.text)}
+              <time>{timeText(mark.at_ms)}</time> {mark.text}
             </button>
+            {mark.event && <a href={eventLink(mark)}>Show event</a>}
           </li>
         ))}
       </ul>
@@ -228,29 +249,32 @@ function MarkList(props: {
   );
 }
 
-function Selection(props: {
-  at_ms: number;
-  history: History;
-  hasLogs: boolean;
-  onClear: () => void;
-}) {
+function Selection({ at_ms, hasLogs, hasRequests }: { at_ms: number } & Destinations) {
   const { path } = useRoute();
-  const [since, until] = periodAround(props.at_ms, props.history);
-  const range = { since: String(since), until: String(until) };
+  const time = useTimeQuery();
+  function clear() {
+    // The button disappears, so the focus returns to the choice of a time.
+    document.querySelector<HTMLElement>(".plot, .marks button")?.focus({ preventScroll: true });
+    clearTimeRange();
+  }
   return (
     <section class="card selection" aria-label="Selected time">
-      <strong>{timeText(props.at_ms)}</strong>
+      <strong>{timeText(at_ms)}</strong>
       <div class="links">
-        {props.hasLogs && (
-          <a class="button primary" href={href(path, { tab: "logs", ...range })}>
+        {hasLogs && (
+          <a class="button primary" href={href(path, { tab: "logs", ...time })}>
             Open logs
           </a>
         )}
-        {/* A group shows only its newest message, which may not be that of the selected crash. */}
-        <a class="button" href={href(path, { tab: "events", ungrouped: "1", ...range })}>
+        <a class="button" href={href(path, { ...EVENTS_TAB, ...time })}>
           Open events
         </a>
-        <button type="button" class="ghost" onClick={props.onClear}>
+        {hasRequests && (
+          <a class="button" href={href(path, { tab: "requests", ...time })}>
+            Open requests
+          </a>
+        )}
+        <button type="button" class="ghost" onClick={clear}>
           Clear
         </button>
       </div>

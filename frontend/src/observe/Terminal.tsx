@@ -4,11 +4,13 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Badge, Empty, ErrorNotice, Icon, Loaded } from "../components/basics";
 import { socketUrl, useView } from "../live";
+import { useLeaveQuestion } from "../router";
 import { ContainerSelect, type TaskChoices } from "./choices";
-import { useFillWindow } from "./fill";
+import { reveal, useFillWindow } from "./fill";
 import type { Ending } from "./xterm";
 
 const NOT_LOADED = { kind: "", message: "the terminal did not load", remedy: "Reload the page." };
+const LEAVE_QUESTION = "The terminal is still running a command. Leave and interrupt it?";
 
 export function ServiceTerminal({ id, containers }: { id: string; containers: string[] }) {
   const view = useView<TaskChoices>("task_choices", { service: id });
@@ -50,6 +52,7 @@ export function TaskTerminal(props: {
   const box = useRef<HTMLDivElement>(null);
   useFillWindow(box);
   const isOpen = Boolean(session && !ending);
+  useLeaveQuestion(isOpen ? LEAVE_QUESTION : "");
 
   useEffect(() => {
     if (!session) return;
@@ -62,6 +65,7 @@ export function TaskTerminal(props: {
           end: setEnding,
           leave: () => button.current?.focus(),
         });
+        reveal(box.current);
       },
       () => setEnding({ error: NOT_LOADED }),
     );

@@ -13,3 +13,8 @@ export function useFillWindow(ref: RefObject<HTMLElement | null>) {
     return () => removeEventListener("resize", measure);
   });
 }
+
+/** Scrolls the page as little as possible to show all of an element. */
+export function reveal(element: Element | null) {
+  element?.scrollIntoView({ block: "nearest" });
+}

@@ -1,4 +1,6 @@
-import { Badge, Page, Time, type Tone } from "../components/basics";
+import { useEffect, useRef } from "preact/hooks";
+import { Badge, Page, type Tone } from "../components/basics";
+import { ClockTime } from "../components/ClockTime";
 import { type Column, PagedTable, Toggle } from "../components/Table";
 import { TimeRange, useTimeRange } from "../components/TimeRange";
 import { count, words } from "../format";
@@ -39,28 +41,35 @@ export function Repeats({ event }: { event: SwarmEvent }) {
   );
 }
 
+/** The event that the URL names is marked, and scrolled into view. */
+function EventType({ event }: { event: SwarmEvent }) {
+  const isOpened = useQuery("event")[0] === event.id;
+  const element = useRef<HTMLSpanElement>(null);
+  useEffect(() => {
+    if (isOpened) element.current?.closest("tr")?.scrollIntoView({ block: "nearest" });
+  }, [isOpened]);
+  return (
+    <span ref={element} aria-current={isOpened || undefined}>
+      <Badge tone={event.tone}>{words(event.reason)}</Badge>
+    </span>
+  );
+}
+
 const COLUMNS: Column<SwarmEvent>[] = [
-  { title: "Object", cell: (event) => <EventSubject event={event} />, optional: true },
-  {
-    title: "Event",
-    cell: (event) => <Badge tone={event.tone}>{words(event.reason)}</Badge>,
-    optional: true,
-  },
+  { title: "Event", cell: (event) => <EventType event={event} /> },
+  { title: "Object", cell: (event) => <EventSubject event={event} /> },
   {
     title: "Message",
     cell: (event) => (
       <div class="wrap">
-        <div class="phone-only">
-          <EventSubject event={event} />
-        </div>
         {event.message} <Repeats event={event} />
       </div>
     ),
   },
-  { title: "Time", cell: (event) => <Time ms={event.at_ms} /> },
+  { title: "Time", cell: (event) => <ClockTime ms={event.at_ms} /> },
 ];
 
-/** `object` is an ID or a name. A stack includes its objects, and a service its tasks. */
+/** `object` is an ID or a name. swarmpy/dashboard/related_events.py selects its events. */
 export function EventTable({ object = "" }: { object?: string }) {
   const [warnings] = useQuery("warnings");
   const [ungrouped] = useQuery("ungrouped");

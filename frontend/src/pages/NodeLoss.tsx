@@ -30,22 +30,20 @@ const COLUMNS: Column<Data>[] = [
   { title: "Used by", cell: (data) => data.services.join(", "), optional: true },
   {
     title: "Copies",
-    cell: ({ copies, remedy }) =>
-      copies.length ? (
-        copies.map((copy) => (
-          <div key={copy.kind}>
-            {capitalize(copy.kind)}: {copy.where}, <Time ms={Number(copy.taken_at_ms)} />
-            {copy.obstacle && <span class="muted"> (not used: {copy.obstacle})</span>}
-          </div>
-        ))
-      ) : (
-        <span title={capitalize(remedy)}>No copy</span>
-      ),
+    cell: ({ copies }) =>
+      copies.length
+        ? copies.map((copy) => (
+            <div key={copy.kind}>
+              {capitalize(copy.kind)}: {copy.where}, <Time ms={Number(copy.taken_at_ms)} />
+              {copy.obstacle && <span class="muted"> (not used: {copy.obstacle})</span>}
+            </div>
+          ))
+        : "No copy",
   },
   {
     title: "Recovery",
     cell: ({ recovery }) => (
-      <Badge tone={recovery === "none" ? "warn" : "neutral"}>{recovery.replace("-", " ")}</Badge>
+      <Badge tone={recovery === "none" ? "bad" : "neutral"}>{recovery.replace("-", " ")}</Badge>
     ),
   },
 ];
@@ -55,12 +53,42 @@ function instruction(loss: Loss) {
   return loss.wait_s ? `wait for the automatic failover (after ${loss.wait_s} s), then run` : "run";
 }
 
+/** Names the data that cannot be recovered, and then lists all data of the node. */
+function LostData({ data }: { data: Data[] }) {
+  if (!data.length) return <Notice tone="neutral" title="No service has data on this node" />;
+  const lost = data.filter((item) => item.recovery === "none");
+  const recoverable = data.filter((item) => item.recovery !== "none");
+  const names = (items: Data[]) => items.map((item) => item.name).join(", ");
+  const remedies = new Set(lost.map((item) => item.remedy).filter(Boolean));
+  return (
+    <>
+      {lost.length > 0 && (
+        <Notice tone="bad" title={`This data would be lost: ${names(lost)}`}>
+          {[...remedies].map((remedy) => (
+            <p key={remedy}>{capitalize(remedy)}</p>
+          ))}
+        </Notice>
+      )}
+      {recoverable.length > 0 && (
+        <Notice
+          tone="warn"
+          title={`Writes since the last copy would be lost: ${names(recoverable)}`}
+        />
+      )}
+      <Card flush>
+        <Table label="Data" columns={COLUMNS} rows={[...lost, ...recoverable]} />
+      </Card>
+    </>
+  );
+}
+
 /** The answer of `swarmpy node what-if`. */
 export function NodeLoss({ id }: { id: string }) {
   return (
     <Loaded view={useView<Loss>("node_what_if", { id })}>
       {(loss) => (
         <div class="column">
+          <LostData data={loss.data} />
           {!loss.keeps_quorum && <Notice tone="warn" title="The swarm would lose its quorum" />}
           {loss.only_copies.map(({ kind, name, remedy }) => (
             <Notice
@@ -80,9 +108,6 @@ export function NodeLoss({ id }: { id: string }) {
               {capitalize(reason)}
             </Notice>
           ))}
-          <Card flush>
-            <Table label="Data" columns={COLUMNS} rows={loss.data} empty="This node has no data." />
-          </Card>
           <Card title="Recovery">
             <div class="column">
               {loss.commands.length > 0 && <p>If it is permanently lost, {instruction(loss)}:</p>}

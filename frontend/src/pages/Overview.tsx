@@ -11,6 +11,7 @@ import {
   Time,
   TONE_ICONS,
 } from "../components/basics";
+import { ClockTime } from "../components/ClockTime";
 import { Bar } from "../components/status";
 import { capitalize, count, plural, userName, words } from "../format";
 import { type Live, useIsStale, useView } from "../live";
@@ -228,7 +229,7 @@ function RecentEvents({ events }: { events: SwarmEvent[] }) {
               {event.message}
             </div>
           </div>
-          <Time ms={event.at_ms} />
+          <ClockTime ms={event.at_ms} />
         </li>
       ))}
     </ul>

@@ -1,4 +1,5 @@
 import { Badge, Card, Facts, Loaded, Notice, ObjectPage, Page, Time } from "../components/basics";
+import { ClockTime } from "../components/ClockTime";
 import {
   Codes,
   describeResources,
@@ -77,7 +78,7 @@ export function TaskTable({ service = "", node = "" }: { service?: string; node?
     { title: "Node", cell: (task) => nodeLink(task, access) },
     { title: "Image", cell: (task) => <Codes items={task.images} />, optional: true },
     { title: "Restarts", cell: (task) => task.restarts, optional: true },
-    { title: "Since", cell: (task) => <Time ms={task.since_ms} />, optional: true },
+    { title: "Since", cell: (task) => <ClockTime ms={task.since_ms} /> },
   ];
   return (
     <PagedTable

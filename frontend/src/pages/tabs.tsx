@@ -2,6 +2,7 @@
 import type { Tab } from "../components/Tabs";
 import { Graphs } from "../observe/Graphs";
 import { ServiceLogs, TaskLogs } from "../observe/Logs";
+import { Requests } from "../observe/Requests";
 import { ServiceTerminal, TaskTerminal } from "../observe/Terminal";
 
 export interface ServiceRef {
@@ -10,6 +11,7 @@ export interface ServiceRef {
   stack: string;
   containers: string[];
   can: { get: boolean; logs: boolean; exec: boolean };
+  has_routes?: boolean;
 }
 
 export interface TaskRef extends ServiceRef {
@@ -37,12 +39,18 @@ function tabsOf(
   ].filter((tab) => tab !== false);
 }
 
-export const serviceTabs = ({ id, containers, can }: ServiceRef): Tab[] =>
-  tabsOf(can, {
+export function serviceTabs({ id, containers, can, has_routes }: ServiceRef): Tab[] {
+  const hasRequests = can.logs && has_routes;
+  const tabs = tabsOf(can, {
     logs: () => <ServiceLogs id={id} containers={containers} />,
-    graphs: () => <Graphs subject={{ service: id }} hasLogs={can.logs} />,
+    graphs: () => <Graphs subject={{ service: id }} hasLogs={can.logs} hasRequests={hasRequests} />,
     terminal: () => <ServiceTerminal id={id} containers={containers} />,
   });
+  if (hasRequests) {
+    tabs.push({ id: "requests", label: "Requests", render: () => <Requests service={id} /> });
+  }
+  return tabs;
+}
 
 export const taskTabs = ({ id, containers, can, running, started }: TaskRef): Tab[] =>
   tabsOf(can, {

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from swarmpy.dashboard.pages import (
+    access_log,
     audit,
     commits,
     containers,
@@ -41,6 +42,7 @@ VIEWS: Mapping[str, View | Stream] = {
     **cron_jobs.VIEWS,
     **graphs.VIEWS,
     **logs.VIEWS,
+    **access_log.VIEWS,
     **resources.VIEWS,
     **containers.VIEWS,
     **files.VIEWS,

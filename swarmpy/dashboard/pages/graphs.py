@@ -5,12 +5,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from typing import Final
 
+from swarmpy.core.model.events import SERVICE_UPDATED, STACK_DEPLOYED
 from swarmpy.core.model.pod import all_containers
 from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.related_events import events_of
 from swarmpy.dashboard.views import Json, View, ViewContext
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
-from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Revision, Service
+from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Node, Revision, Service, Task
 
 HOUR_MS: Final = 3_600_000
 RANGES_MS: Final = {
@@ -25,6 +27,8 @@ GAP_STEPS: Final = 1.9
 REFRESH_S: Final = 15.0
 ROLLOUT_KINDS: Final = {"RolloutCompleted": "deployment", "RolledBack": "rollback"}
 """The kinds of mark for the events that end a rollout."""
+NEW_REVISION: Final = frozenset({STACK_DEPLOYED, SERVICE_UPDATED, "RollingBack"})
+"""The reasons of the events that are written together with a revision, and so have its time."""
 
 
 async def graphs(ctx: ViewContext) -> Json:
@@ -76,20 +80,32 @@ def _rounded(value: float) -> float | None:
 async def graph_marks(ctx: ViewContext) -> Json:
     """List the deployments, rollbacks and problems of a service, task or node, oldest first."""
     state = ctx.state
+    subject: Service | Task | Node
     if reference := ctx.params.text("service", ""):
-        marks = _service_marks(state, state.service(reference))
+        subject = state.service(reference)
+    elif reference := ctx.params.text("task", ""):
+        subject = state.task(reference)
     else:
-        task_id = ctx.params.text("task", "")
-        subject = state.task(task_id) if task_id else state.node(ctx.params.text("node"))
-        events = (row for row in state.tables["events"].values() if row.object_id == subject.id)
-        marks = _problem_marks(events)
+        subject = state.node(ctx.params.text("node"))
+    # A removed service may have had the same name.
+    events = [
+        row for row in events_of(state, subject.id) if row.created_at_ms >= subject.created_at_ms
+    ]
+    marks = []
+    if isinstance(subject, Service):
+        marks = _rollout_marks(state, subject, events)
+    for event in events:
+        if event.level == EVENT_LEVEL_WARNING and event.reason not in ROLLOUT_KINDS:
+            text = f"{event.object_name}: {event.message}"
+            marks.append(_mark(event.created_at_ms, "problem", text, event.id))
     return {"marks": sorted(marks, key=lambda mark: mark["at_ms"])}
 
 
-def _service_marks(state: SwarmState, service: Service) -> list[Json]:
+def _rollout_marks(state: SwarmState, service: Service, events: Sequence[Event]) -> list[Json]:
     """Only the latest revisions are kept, so earlier rollouts are taken from the events."""
     revisions = [row for row in state.tables["revisions"].values() if row.service_id == service.id]
     revisions.sort(key=lambda row: row.number)
+    announcements = {row.created_at_ms: row.id for row in events if row.reason in NEW_REVISION}
     marks: list[Json] = []
     earlier: list[object] = []
     for revision in revisions:
@@ -99,15 +115,15 @@ def _service_marks(state: SwarmState, service: Service) -> list[Json]:
         kind = "rollback" if has_returned else "deployment"
         author = f" by {revision.deployed_by}" if revision.deployed_by else ""
         text = f"Revision {revision.number}{author}: {revision.reason}"
-        marks.append(_mark(revision.created_at_ms, kind, text))
+        at_ms = revision.created_at_ms
+        marks.append(_mark(at_ms, kind, text, announcements.get(at_ms, "")))
     first_ms = revisions[0].created_at_ms if revisions else math.inf
-    events = [row for row in state.tables["events"].values() if _is_about(row, service)]
     marks += [
-        _mark(event.created_at_ms, ROLLOUT_KINDS[event.reason], event.message)
+        _mark(event.created_at_ms, ROLLOUT_KINDS[event.reason], event.message, event.id)
         for event in events
         if event.reason in ROLLOUT_KINDS and event.created_at_ms < first_ms
     ]
-    return marks + _problem_marks(row for row in events if row.reason not in ROLLOUT_KINDS)
+    return marks
 
 
 def _version_of(revision: Revision) -> object:
@@ -119,23 +135,8 @@ def _version_of(revision: Revision) -> object:
     return task, dict(revision.image_digests)
 
 
-def _is_about(event: Event, service: Service) -> bool:
-    """A task's event has only its service's name, which a removed service may have had."""
-    if event.service_name == service.spec.name:
-        return event.created_at_ms >= service.created_at_ms
-    return event.object_id == service.id
-
-
-def _problem_marks(events: Iterable[Event]) -> list[Json]:
-    return [
-        _mark(event.created_at_ms, "problem", f"{event.object_name}: {event.message}")
-        for event in events
-        if event.level == EVENT_LEVEL_WARNING
-    ]
-
-
-def _mark(at_ms: int, kind: str, text: str) -> Json:
-    return {"at_ms": at_ms, "kind": kind, "text": text}
+def _mark(at_ms: int, kind: str, text: str, event_id: str) -> Json:
+    return {"at_ms": at_ms, "kind": kind, "text": text, "event": event_id}
 
 
 VIEWS = {

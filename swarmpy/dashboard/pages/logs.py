@@ -1,20 +1,22 @@
 """The log stream of a stack, service or task, and the tasks that the user can choose from."""
 
-import asyncio
-from collections import deque
-from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import aclosing, suppress
-from functools import partial
+from collections import Counter, deque
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing
 from itertools import islice
-from typing import Any
 
-from swarmpy.concurrency.task_group import TaskGroup
-from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.events import is_in_range, task_name, termination_reason
 from swarmpy.core.model.task import is_running, is_terminated
 from swarmpy.dashboard.following import newest
+from swarmpy.dashboard.log_reader import (
+    SERVICES_MAX,
+    LogPage,
+    LogReader,
+    has_ended,
+    previous_runs,
+)
 from swarmpy.dashboard.status import name_of_task
 from swarmpy.dashboard.views import Json, Stream, View, ViewContext
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, Unavailable
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.pb.objects_pb2 import Task
@@ -25,132 +27,124 @@ TAIL_LINES = 1000
 TAIL_MIN_LINES = 20
 BATCH_MAX_LINES = 2000
 BATCH_PAUSE_S = 0.2
+OVERLAP_MS = 60_000
+"""Following begins this long before a search, because the clocks of the nodes differ."""
+LATE_LINES_MS = 2000
+"""A log is followed this long after the end of its range."""
+END_CHECK_S = 1.0
 LINE_MAX_BYTES = 8192
 CHOICES_MAX = 200
 TASK_NAMES_MAX = 2000
-SERVICES_MAX = 30
-"""Of a stack. Each has its own stream from the managers."""
 
 
 async def logs(ctx: ViewContext) -> AsyncGenerator[Json]:
-    """Yield batches of lines. Of a flood, each batch has only the newest ones.
+    """Yield batches of lines, from the log that `LogReader.open` selects.
 
-    The `target` is a service or a task, or several services separated by spaces. With `since`
-    or `until`, retained logs are read too, and a `stack` can replace the target. `find` is text
-    that the nodes search for, in any case.
+    With `at`, the only batch has the lines around that time. With `since`, `until`, `find` or
+    `stack`, the first batch is the result of a search, and new lines follow until the range ends.
+    Otherwise, the end of each current container's log is followed.
     """
-    target = ctx.params.text("target")
+    reader = await LogReader.open(ctx.client, ctx.params)
     since_ms, until_ms = ctx.params.number("since", 0), ctx.params.number("until", 0)
-    has_range = bool(since_ms or until_ms)
-    if len(target.split()) > SERVICES_MAX:
-        raise InvalidInput(f"at most {SERVICES_MAX} logs can be followed together")
-    tail = max(
-        TAIL_MIN_LINES, min(TAIL_LINES, 5 * TAIL_LINES // (ctx.params.number("tasks", 1) or 1))
-    )
-    runs: dict[str, range] | None = None
-    if ctx.params.flag("previous"):
-        task = await ctx.client.task(target)
-        if not (runs := _previous_runs(task) or None):
-            if not task.previous.task_id:
-                raise NotFound(f"task {task_name(task)} has no previous run")
-            target = task.previous.task_id
+    if at_ms := ctx.params.number("at", 0):
+        yield _page(ctx, await _page_around(reader, at_ms, ctx.now_ms))
+        return
+    if since_ms or until_ms or reader.find or reader.stack:
+        started_ms = ctx.now_ms
+        page = await reader.last_page(since_ms, until_ms, started_ms)
+        yield _page(ctx, page)
+        if has_ended(until_ms, started_ms):
+            return
+        overlap_ms = max(since_ms, page.earlier_ms, started_ms - OVERLAP_MS)
+        responses = _lines_after(reader, page, overlap_ms, until_ms)
+    else:
+        share = 5 * TAIL_LINES // (ctx.params.number("tasks", 1) or 1)
+        tail = max(TAIL_MIN_LINES, min(TAIL_LINES, share))
+        responses = reader.read(follow=True, tail=tail, retained=False)
+    async with aclosing(_batches(ctx, responses, until_ms)) as batches:
+        async for batch in batches:
+            yield batch
+
+
+async def log_page(ctx: ViewContext) -> AsyncGenerator[Json]:
+    """Yield the last lines from `since` to `until`, or with `forwards` the first ones."""
+    reader = await LogReader.open(ctx.client, ctx.params)
+    read = reader.first_page if ctx.params.flag("forwards") else reader.last_page
+    since_ms, until_ms = ctx.params.number("since", 0), ctx.params.number("until", 0)
+    yield _page(ctx, await read(since_ms, until_ms, ctx.now_ms))
+
+
+async def _page_around(reader: LogReader, at_ms: int, now_ms: int) -> LogPage:
+    before = await reader.last_page(0, at_ms, now_ms)
+    after = await reader.first_page(at_ms + 1, 0, now_ms)
+    lines, warnings = before.lines + after.lines, before.warnings + after.warnings
+    return LogPage(lines, warnings, before.earlier_ms, after.later_ms)
+
+
+async def _lines_after(
+    reader: LogReader, page: LogPage, since_ms: int, until_ms: int
+) -> AsyncGenerator[LogsResponse]:
+    """Follow a range of a log, without the lines that `page` already has."""
+    shown = Counter(map(_identity, page.lines))
+    async with aclosing(reader.read(follow=True, since_ms=since_ms)) as responses:
+        async for response in responses:
+            new = LogsResponse(warnings=response.warnings)
+            for line in response.lines:
+                if shown[_identity(line)]:
+                    shown[_identity(line)] -= 1
+                elif is_in_range(line.at_ms, since_ms, until_ms):
+                    new.lines.append(line)
+            yield new
+
+
+def _identity(line: LogLine) -> tuple[int, str, bytes]:
+    return line.at_ms, line.task_id, line.data
+
+
+async def _batches(
+    ctx: ViewContext, responses: AsyncGenerator[LogsResponse], until_ms: int
+) -> AsyncGenerator[Json]:
+    """Yield paced batches until `until_ms`. Of a flood, each batch has only the newest lines."""
     lines: deque[LogLine] = deque(maxlen=BATCH_MAX_LINES)
     warnings: list[str] = []
     received = 0
 
-    async def read() -> AsyncGenerator[None]:
+    async def collect() -> AsyncGenerator[None]:
         nonlocal received
-        options: dict[str, Any] = {
-            "follow": runs is None and not until_ms,
-            "tail": tail if runs is None else -1,
-            "since_ms": max(since_ms, min(run.start for run in runs.values()) if runs else 0),
-            "until_ms": until_ms,
-            "container": ctx.params.text("container", ""),
-            "grep": ctx.params.text("find", "").lower(),
-            "retained": has_range,
-        }
-        targets = target.split()
-        if stack := ctx.params.text("stack", ""):
-            responses = ctx.client.stack_logs(stack, *targets, **options)
-        elif len(targets) > 1:
-            responses = _merged(partial(ctx.client.logs, **options), targets)
-        else:
-            responses = ctx.client.logs(target, **options)
+        yield  # so that the end is checked in a silent log too
         async with aclosing(responses):
             async for response in responses:
-                found = [
-                    line
-                    for line in response.lines
-                    if runs is None or line.at_ms in runs.get(line.container, ())
-                ]
-                lines.extend(found)
-                warnings.extend((*response.warnings, *response.notices))
-                received += len(found)
+                lines.extend(response.lines)
+                warnings.extend(response.warnings)
+                received += len(response.lines)
                 yield
 
-    async with aclosing(newest(read())) as arrivals:
+    async with aclosing(newest(collect(), END_CHECK_S if until_ms else None)) as arrivals:
         async for _ in arrivals:
-            batch = {
-                "lines": [_line(ctx, line) for line in lines],
-                "skipped": received - len(lines),
-                "warnings": warnings[-10:],
-                "tail": tail,
-            }
-            lines.clear()
-            warnings.clear()
-            received = 0
-            yield batch
-            await ctx.clock.sleep(BATCH_PAUSE_S)
+            if lines or warnings:
+                batch = _batch(ctx, lines, warnings) | {"skipped": received - len(lines)}
+                lines.clear()
+                warnings.clear()
+                received = 0
+                yield batch
+                await ctx.clock.sleep(BATCH_PAUSE_S)
+            if has_ended(until_ms, ctx.now_ms - LATE_LINES_MS) and not lines:
+                return
 
 
-async def _merged(
-    open_log: Callable[[str], AsyncGenerator[LogsResponse]], targets: Sequence[str]
-) -> AsyncGenerator[LogsResponse]:
-    """Yield the responses of several logs. One that fails becomes a warning, unless no manager
-    responds.
-    """
-    queue: asyncio.Queue[LogsResponse | Unavailable | None] = asyncio.Queue(len(targets))
-
-    async def read(target: str) -> None:
-        try:
-            async with aclosing(open_log(target)) as responses:
-                async for response in responses:
-                    await queue.put(response)
-        except Unavailable as error:
-            await queue.put(error)
-        except SwarmPyError as error:
-            await queue.put(LogsResponse(warnings=[error.message]))
-        await queue.put(None)
-
-    item, remaining = None, len(targets)
-    async with TaskGroup() as group:
-        readers = [group.create_task(read(target)) for target in targets]
-        with suppress(GeneratorExit):  # the task group would wrap it in an exception group
-            while remaining and not isinstance(item := await queue.get(), Unavailable):
-                if item is None:
-                    remaining -= 1
-                else:
-                    yield item
-        for reader in readers:
-            reader.cancel()
-    if isinstance(item, Unavailable):
-        raise item
+def _batch(ctx: ViewContext, lines: Iterable[LogLine], warnings: Iterable[str]) -> Json:
+    distinct = list(dict.fromkeys(warnings))
+    return {"lines": [_line(ctx, line) for line in lines], "warnings": distinct[-10:]}
 
 
-def _previous_runs(task: Task) -> dict[str, range]:
-    """Return the times of the previous run of each container that was restarted in its pod."""
-    return {
-        status.name: range(
-            status.previous_log_start_ms, status.log_start_ms or status.started_at_ms
-        )
-        for status in task.status.containers
-        if status.restarts
-    }
+def _page(ctx: ViewContext, page: LogPage) -> Json:
+    neighbors = {"earlier_ms": page.earlier_ms, "later_ms": page.later_ms}
+    return _batch(ctx, page.lines, page.warnings) | neighbors
 
 
 async def previous_run(ctx: ViewContext) -> Json:
     task = ctx.state.task(ctx.params.text("task"))
-    return {"exists": bool(_previous_runs(task)) or task.previous.task_id in ctx.state.tasks}
+    return {"exists": bool(previous_runs(task)) or task.previous.task_id in ctx.state.tasks}
 
 
 def _line(ctx: ViewContext, line: LogLine) -> list[object]:
@@ -158,7 +152,9 @@ def _line(ctx: ViewContext, line: LogLine) -> list[object]:
     if len(line.data) > LINE_MAX_BYTES:
         text += f" … ({len(line.data) - LINE_MAX_BYTES} more bytes)"
     name = line.task_name
-    if "@" in name:
+    if not name and (task := ctx.state.tasks.get(line.task_id)):  # only a search has names
+        name = name_of_task(ctx.state, task)
+    elif "@" in name:
         name = name.replace(line.node_id, ctx.state.hostname(line.node_id))
     return [line.at_ms, line.task_id, line.container, line.stderr, text, name]
 
@@ -226,6 +222,7 @@ async def stack_log_sources(ctx: ViewContext) -> Json:
 
 VIEWS: dict[str, View | Stream] = {
     "logs": Stream(logs),
+    "log_page": Stream(log_page),
     "stack_log_sources": View(stack_log_sources, ("services", "tasks"), throttle_s=1.0),
     "previous_run": View(previous_run, ("tasks",), throttle_s=1.0),
     "task_choices": View(task_choices, ("tasks", "services", "nodes"), throttle_s=1.0),

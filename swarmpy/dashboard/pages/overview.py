@@ -5,11 +5,12 @@ from functools import partial
 from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.model.events import SERVICE_UPDATED, STACK_DEPLOYED, event_matches, is_in_range
+from swarmpy.core.model.events import SERVICE_UPDATED, STACK_DEPLOYED, is_in_range
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.members import administered_namespaces
 from swarmpy.dashboard.pages.nodes import LIST_NODES
 from swarmpy.dashboard.pages.stacks import deployable_namespaces
+from swarmpy.dashboard.related_events import events_of
 from swarmpy.dashboard.views import Json, View, ViewContext, paged, searched
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, HealthProblem
@@ -153,7 +154,7 @@ def _event(state: SwarmState, group: Sequence[Event]) -> Json:
 
 
 async def events(ctx: ViewContext) -> Json:
-    """List the events of the `object` (an ID or a name) and its parts, or all, newest first.
+    """List the events that concern the `object` (an ID or a name), or all, newest first.
 
     `since` and `until` limit the time. Repeated events are grouped, unless `ungrouped` is set.
     """
@@ -161,9 +162,8 @@ async def events(ctx: ViewContext) -> Json:
     since_ms, until_ms = ctx.params.number("since", 0), ctx.params.number("until", 0)
     found = _newest_first(
         row
-        for row in ctx.state.tables["events"].values()
-        if event_matches(row, reference)
-        and is_in_range(row.created_at_ms, since_ms, until_ms)
+        for row in events_of(ctx.state, reference)
+        if is_in_range(row.created_at_ms, since_ms, until_ms)
         and (row.level == EVENT_LEVEL_WARNING or not only_warnings)
     )
     matching = await searched(ctx, found, _event_text)

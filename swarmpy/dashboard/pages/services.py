@@ -29,7 +29,7 @@ from swarmpy.core.stack.spec_diff import differences
 from swarmpy.core.status.replicas import failing_task_id
 from swarmpy.core.update.canary_verdict import has_enough_requests
 from swarmpy.dashboard.cache import SwarmState
-from swarmpy.dashboard.endpoints import endpoints_of
+from swarmpy.dashboard.endpoints import endpoints_of, routes_of
 from swarmpy.dashboard.pages.tasks import images_of, is_up_to_date, resources_of, rights_on
 from swarmpy.dashboard.plans import Plan, change_models, planned_changes, previewed
 from swarmpy.dashboard.seen import seen_service
@@ -133,6 +133,7 @@ async def service(ctx: ViewContext) -> Json:
         "created_at_ms": found.created_at_ms,
         "cron_job": cron_job.spec.name if cron_job else "",
         "containers": [item.name for item in all_containers(spec.task)],
+        "has_routes": bool(routes_of(state, found)),
         "constraints": list(spec.task.placement.constraints),
         "networks": [
             networks[item.network].spec.name if item.network in networks else item.network
