@@ -15,7 +15,7 @@ from swarmpy.core.routes.url import DASHBOARD_ROUTE_ID, HEALTH_PATH
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
-from swarmpy.pb.http_pb2 import IngressSettings, TaskTraffic, Upstream
+from swarmpy.pb.http_pb2 import IngressSettings, Upstream
 from swarmpy.system.listening_sockets import ListeningSockets
 from tests.ingress.support import harness
 from tests.ingress.support.backend import backend
@@ -97,7 +97,9 @@ async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
         assert not stage.ingress.draining(), "no upstream has been removed yet"
         await stage.ingress.install(table(2, SHOP, [stage.upstream("a")]))
         assert (await stage.ask("shop.example", "/cart")) == (200, "a")
-        assert stage.ingress.draining() == [TaskTraffic(task_id="t1", has_requests=True)]
+        [traffic] = stage.ingress.draining()
+        assert (traffic.task_id, traffic.has_requests) == ("t1", True)
+        assert len(traffic.request_ports) == 1
         may_respond.set()
         assert await pending == (200, "slow")
         while stage.ingress.draining():  # the worker reports it at its next sweep

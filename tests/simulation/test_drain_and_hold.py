@@ -5,7 +5,7 @@ import pytest
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.network.routing import Listener
 from swarmpy.pb.control_pb2 import CreateServiceRequest, ScaleServiceRequest, UpdateServiceRequest
-from swarmpy.pb.types_pb2 import PortConfig
+from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, PortConfig
 from tests.simulation.test_scenarios import PORT, leader_of, running
 from tests.support.builders import service_spec, task_spec
 from tests.support.fakes.virtual_loop import run
@@ -59,8 +59,9 @@ def test_no_connection_is_refused_when_the_leader_dies(kill_while):
             await swarm.crash(leader_of(swarm))
         await swarm.run_for(16)
         assert set(running(swarm)) == {old}, "it still has a request"
+        assert [endpoint.task_id for endpoint in planes[1].reachable(PORT)] == [old]
         planes[0].has_answered.set()
-        await swarm.run_for(3)
+        await swarm.run_for(5)
         [new] = running(swarm)
         assert new != old
         if kill_while == "starting":
@@ -69,6 +70,7 @@ def test_no_connection_is_refused_when_the_leader_dies(kill_while):
         for plane in planes:
             assert [endpoint.task_id for endpoint in plane.reachable(PORT)] == [new]
             assert not any(map(refuses, plane.tables))
+        assert not any(task.status.cut_requests for task in swarm.newest_view().tasks)
 
     simulate(scenario, managers=3)
 
@@ -81,10 +83,28 @@ def test_a_long_drain_ends_at_its_timeout_and_the_new_task_waits_for_it():
         await update(swarm, spec)
         await swarm.run_for(98)
         assert set(running(swarm)) == {old}
-        await swarm.run_for(6)
+        assert [endpoint.task_id for endpoint in planes[1].reachable(PORT)] == [old]
+        await swarm.run_for(8)
         [new] = filter(is_serving, swarm.newest_view().tasks)
         assert set(running(swarm)) == {new.id} != {old}
         assert not any(map(refuses, planes[1].tables))
+        [event] = (one for one in swarm.newest_view().events if one.reason == "RequestsCut")
+        assert "1 request " in event.message
+        assert "x-swarmpy.drain" in event.message
+
+    simulate(scenario)
+
+
+def test_a_draining_task_gets_no_new_connections_beside_another_replica():
+    async def scenario(swarm, old, planes):
+        planes[0].has_answered.clear()
+        spec = web("demo:2")
+        spec.update.order = UPDATE_ORDER_START_FIRST
+        await update(swarm, spec)
+        await swarm.run_for(20)
+        [new] = running(swarm).keys() - {old}
+        assert old in running(swarm)
+        assert [endpoint.task_id for endpoint in planes[1].reachable(PORT)] == [new]
 
     simulate(scenario)
 

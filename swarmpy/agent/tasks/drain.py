@@ -1,65 +1,82 @@
-"""Finds out whether a stopping task's own connections have requests in flight."""
+"""Finds out which requests a stopping task has in flight."""
 
 from collections.abc import Collection
 from typing import NamedTuple
 
 import structlog
 
-from swarmpy.core.container.requests import TcpConnection, has_requests
+from swarmpy.core.container.requests import (
+    OpenRequests,
+    ServerSockets,
+    TcpConnection,
+    open_requests,
+)
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import ObservedState, drain_timeout_s
 from swarmpy.core.dns.zone import bare_address
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.interfaces.dataplane import ConnectionReader
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 
 log = structlog.get_logger()
 
+NO_TRAFFIC = TaskTraffic()
+
 
 class Traffic(NamedTuple):
-    """The fields of `ObservedState` that a check determines. The defaults mean unknown."""
+    """The fields of `ObservedState` that a check determines."""
 
-    has_open_requests: bool = False
-    has_no_clients: bool = False
+    requests: OpenRequests
+    has_no_clients: bool
 
 
 class RequestCheck:
     """Checks one task. If its connections cannot be read, only the routers' reports count."""
 
-    __slots__ = ("_read", "stream_ports")
+    __slots__ = ("_read", "cut_requests", "reported")
 
     def __init__(self, read: ConnectionReader | None) -> None:
         self._read = read
-        self.stream_ports: Collection[int] = ()
-        """The client ports of connections that a router knows to be streams."""
+        self.reported = NO_TRAFFIC
+        """What the routers last had open to the task."""
+        self.cut_requests: int | None = None
+        """How many requests were open when the task began to stop; None before that."""
 
-    def end(self) -> None:
+    def end(self, requests: OpenRequests) -> None:
         """Ignore all further requests, because the task has begun to stop."""
-        self._read = None
+        if self.cut_requests is None:
+            self.cut_requests = requests.count
 
     async def traffic(self, task: Task, observed: ObservedState, now_ms: int) -> Traffic:
-        """Read the task's sockets, and return what they show."""
+        """Read the task's sockets, and return what they and the routers show."""
+        if self.cut_requests is not None:
+            return Traffic(OpenRequests(early=observed.requests.early), observed.has_no_clients)
+        own: list[TcpConnection] = []
+        is_idle = False
         container = observed.container or observed.pod.containers.get(SANDBOX)
-        if self._read is None or container is None or not container.running:
-            return Traffic()
-        try:
-            found = await self._read(container.pid if container.address else 0)
-        except OSError as error:
-            log.info("connections_not_read", task=task.id, error=str(error))
-            self.end()
-            return Traffic()
+        if container is not None and (found := await self._sockets(task, container)):
+            own = _from_clients(found.connections, task, observed, container)
+            is_idle = bool(container.address) and all(
+                port.protocol == PROTOCOL_TCP and port.target in found.idle_ports
+                for port in task.ports
+            )
         elapsed_s = (now_ms - (observed.stop_since_ms or now_ms)) / 1000 - task.drain_s
-        own = _from_clients(found.connections, task, observed, container)
-        is_idle = bool(container.address) and all(
-            port.protocol == PROTOCOL_TCP and port.target in found.idle_ports for port in task.ports
-        )
         return Traffic(
-            has_open_requests=has_requests(
-                own, self.stream_ports, elapsed_s, drain_timeout_s(task)
-            ),
+            open_requests(observed.requests, own, self.reported, elapsed_s, drain_timeout_s(task)),
             has_no_clients=is_idle and observed.unrouted_at_ms is not None,
         )
+
+    async def _sockets(self, task: Task, container: Container) -> ServerSockets | None:
+        if self._read is None or not container.running:
+            return None
+        try:
+            return await self._read(container.pid if container.address else 0)
+        except OSError as error:
+            log.info("connections_not_read", task=task.id, error=str(error))
+            self._read = None
+            return None
 
 
 def _from_clients(

@@ -12,6 +12,7 @@ Sidecars do not count for the outcome, and are stopped last, in reverse order.
 from collections.abc import Iterator, Mapping
 
 from swarmpy.agent.tasks import pod_status
+from swarmpy.core.container.drain import drain_step
 from swarmpy.core.container.pod_container import (
     back_off_deadline_ms,
     count_restart,
@@ -43,7 +44,6 @@ from swarmpy.core.container.step import (
     Step,
     Stop,
     Wait,
-    drain_deadline_ms,
     should_stop,
     stop_grace_period_s,
     wait_for_mounts,
@@ -366,10 +366,7 @@ def _shut_down(task: Task, observed: ObservedState, now_ms: int) -> Step:
     running = list(_running(observed))
     if not running:
         return pod_status.report(task, observed, TASK_STATE_SHUTDOWN, now_ms)
-    drained_at_ms = drain_deadline_ms(task, observed, now_ms)
-    if now_ms < drained_at_ms:
-        return Wait(drained_at_ms)
-    return _stop_next(task, observed, running, now_ms)
+    return drain_step(task, observed, now_ms) or _stop_next(task, observed, running, now_ms)
 
 
 def _clean_up(task: Task, observed: ObservedState, now_ms: int) -> Step:

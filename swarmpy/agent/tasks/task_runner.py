@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from math import inf
 
@@ -30,6 +30,7 @@ from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.project_files import Deliveries, own_mounts
 from swarmpy.agent.tasks.task_step import next_step
 from swarmpy.concurrency.task_group import TaskGroup
+from swarmpy.core.container.drain import needs_drain
 from swarmpy.core.container.restarts.offline_restart import (
     OFFLINE_AFTER_MS,
     may_restart_offline,
@@ -51,7 +52,6 @@ from swarmpy.core.container.step import (
     Stop,
     Wait,
     keeps_anonymous_volumes,
-    needs_drain,
     should_stop,
 )
 from swarmpy.core.findings.causes import add_warnings
@@ -224,6 +224,8 @@ class TaskRunner:
             return  # removal is under way; the next full set can assign the task again
         has_changed = _desired_fields(task) != _desired_fields(self._task)
         self._dirty |= has_changed
+        if self._task.status.serves_while_draining and not task.status.serves_while_draining:
+            self._begin_second_drain()  # only now do the nodes begin to remove it
         self._task, self._was_reopened = task, False
         self._adopt_status_if_ahead()
         if has_changed:
@@ -258,8 +260,7 @@ class TaskRunner:
 
     def set_traffic(self, traffic: TaskTraffic) -> None:
         """Record what the routers still have open to the task."""
-        self._observer.update(has_routed_requests=traffic.has_requests)
-        self._requests.stream_ports = frozenset(traffic.stream_ports)
+        self._requests.reported = traffic
         self._wakeup.set()
 
     def wake(self) -> None:
@@ -371,9 +372,10 @@ class TaskRunner:
         if needs_drain(self._target(), observed := self._observer.observed):
             check = self._requests.traffic(self._task, observed, self._context.time.now_ms())
             self._observer.update(**(await check)._asdict())
+            self._observer.update(is_traffic_held=self._context.is_held(self._task.service_id))
         step = next_step(self._target(), self._observer.observed, self._context.time.now_ms())
         if isinstance(step, Stop) and should_stop(self._target()):
-            self._requests.end()
+            self._requests.end(self._observer.observed.requests)
         if self._shutdown:  # if it was requested during the inspection, inspect again
             return self._shutdown_step(step, shutdown) if shutdown else Wait(0)
         if step == Idle() and (has_dependencies or not offline.had_leader):
@@ -651,6 +653,8 @@ class TaskRunner:
             is_running = any(one.running for one in self._containers())
             has_started = is_running or bool(self._observer.observed.refused)
             carry_mark(self.status, status, has_started=has_started)
+        if status.state > TASK_STATE_RUNNING and self._requests.cut_requests:
+            status.cut_requests = self._requests.cut_requests
         if status.has_anonymous_volumes and status.state != self.status.state:
             self._context.inventory_due.set()
         is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
@@ -674,11 +678,30 @@ class TaskRunner:
         if status.offline_restarts.count > self.status.offline_restarts.count:
             self._observer.update(failed="")  # that was the reason to stop the previous run
             self._observer.invalidate()
+        self._follow_drain(status)
         self._observer.update(status=status)
         self._context.changed.set()
         self._context.reporter.report(self._task.id, status)
         if self._task is not assigned:  # it was assigned again during the write
             self._adopt_status_if_ahead()
+
+    def _follow_drain(self, status: TaskStatus) -> None:
+        """Record when a new status returns a draining task to the routes, or removes it again."""
+        if status.serves_while_draining == self.status.serves_while_draining:
+            return
+        if status.serves_while_draining:
+            requests = self._observer.observed.requests
+            self._observer.update(requests=replace(requests, early=requests.ports))
+        else:
+            self._begin_second_drain()
+
+    def _begin_second_drain(self) -> None:
+        """Restart the drain's time. After a restart of the agent, no request is an early one."""
+        requests = self._observer.observed.requests
+        self._observer.update(
+            stop_since_ms=self._context.time.now_ms(),
+            requests=replace(requests, early=requests.early or frozenset()),
+        )
 
     async def _checkpoint_changes(self) -> None:
         self._dirty = False  # an assignment during the write sets it again

@@ -16,6 +16,7 @@ state (core/container/restarts/).
 """
 
 from swarmpy.agent.tasks.pod_step import next_pod_step
+from swarmpy.core.container.drain import drain_step
 from swarmpy.core.container.messages import describe_exit, describe_stop
 from swarmpy.core.container.pod_container import is_done
 from swarmpy.core.container.port_readiness import describe_ports, record_check
@@ -47,7 +48,6 @@ from swarmpy.core.container.step import (
     Step,
     Stop,
     Wait,
-    drain_deadline_ms,
     keeps_anonymous_volumes,
     should_stop,
     stop_grace_period_s,
@@ -286,10 +286,7 @@ def _shut_down(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Wait until all nodes have removed the task from their routes, then stop it."""
     if observed.container is None or not observed.container.running:
         return _report(observed, TASK_STATE_SHUTDOWN, now_ms)
-    until_ms = drain_deadline_ms(task, observed, now_ms)
-    if now_ms < until_ms:
-        return Wait(until_ms)
-    return Stop(_grace_s(task))
+    return drain_step(task, observed, now_ms) or Stop(_grace_s(task))
 
 
 def _clean_up(task: Task, observed: ObservedState) -> Step:

@@ -14,6 +14,7 @@ from swarmpy.client.progress import Progress, ServiceProgress
 from swarmpy.client.streams import Changes
 from swarmpy.client.watch.cache import ObjectCache
 from swarmpy.client.watch.progress import progress_of
+from swarmpy.core.findings.catalogue.traffic import requests_cut
 from swarmpy.core.model.service import is_restored, phase
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
@@ -137,6 +138,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
         deadline = _Deadline(limits.timeout_s, is_default=timeout_s == WAIT_S)
         async with (
+            _reporting_cut_requests(target),
             self._reporting_outages(target),
             aclosing(watch) as changes,
             aclosing(_watch_progress(target, changes, limits, deadline)) as updates,
@@ -260,6 +262,16 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             ) from None
 
 
+@asynccontextmanager
+async def _reporting_cut_requests(target: _WaitTarget) -> AsyncIterator[None]:
+    """After the block, warn of each service whose tasks were stopped with open requests."""
+    try:
+        yield
+    finally:
+        for name, counts in sorted(target.cut_requests.items()):
+            warn(requests_cut(name, sum(counts.values())))
+
+
 def _occupied_stacks(cache: ObjectCache) -> set[str]:
     """Return the names of the stacks that are deployed or are still being removed."""
     workloads = (*cache.services.values(), *cache.tables["cron_jobs"].values())
@@ -331,6 +343,12 @@ class _WaitTarget:
             change.action == "unchanged" for change in requested.changes
         ):
             self._unchanged_at_ms = requested.deployed_at_ms
+        self._changed_at_ms: int = max(
+            getattr(requested, "deployed_at_ms", 0),
+            *(row.updated_at_ms for row in (*services, stack)),
+        )
+        self.cut_requests: defaultdict[str, dict[str, int]] = defaultdict(dict)
+        """Service name -> task id -> count, for the tasks that have stopped since the change."""
         self._known: dict[str, tuple[Service, dict[str, Task], ServiceProgress]] = {}
         """The last progress of each service, after the objects that it was computed from."""
         self._nodes: dict[str, Node] = {}
@@ -400,6 +418,8 @@ class _WaitTarget:
         tasks_of: defaultdict[str, dict[str, Task]] = defaultdict(dict)
         for task_id, task in cache.tasks.items():
             tasks_of[task.service_id][task_id] = task
+            if task.status.cut_requests and task.status.since_ms >= self._changed_at_ms:
+                self.cut_requests[task.service_name][task_id] = task.status.cut_requests
         verdicts = self.open_verdicts(cache)
         return Progress(
             tuple(

@@ -13,7 +13,9 @@ The ingress parses HTTP, so it reports its requests and streams exactly (`TaskTr
 """
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from swarmpy.pb.http_pb2 import TaskTraffic
 
 DRAIN_TIMEOUT_S = 30.0
 """The default for how long a stopping task may keep running to finish its requests."""
@@ -21,6 +23,8 @@ AMBIGUOUS_SHARE = 1 / 3
 """The share of the timeout for connections that may be streams, which never finish."""
 RECENT_S = 1.0
 """A pause of this length ends a response, or shows that a new connection brings no request."""
+UNKNOWN_PORT = 0
+"""Stands for the requests of the routers of release 0.7, which report no ports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,22 +53,49 @@ class ServerSockets:
     """Listening ports without a client, even one that is still connecting or has half-closed."""
 
 
-def has_requests(
+@dataclass(frozen=True, slots=True)
+class OpenRequests:
+    """The requests in flight to a stopping task, by the source ports of their connections."""
+
+    routed: Collection[int] = ()
+    """Those that the routers report. The port of an HTTP/2 connection can occur several times."""
+    direct: frozenset[int] = frozenset()
+    """Those that the task's own sockets show."""
+    ambiguous: frozenset[int] = frozenset()
+    """The sockets that may have a request or a stream."""
+    early: frozenset[int] | None = None
+    """Those that have been open since the task returned to the routes; None unless it has."""
+
+    @property
+    def ports(self) -> frozenset[int]:
+        return self.direct.union(self.routed, self.ambiguous)
+
+    @property
+    def count(self) -> int:
+        """The number of requests that are certain."""
+        return len(self.routed) + len(self.direct.difference(self.routed))
+
+
+def open_requests(
+    before: OpenRequests,
     connections: Iterable[TcpConnection],
-    stream_ports: Collection[int],
+    traffic: TaskTraffic,
     elapsed_s: float,
     timeout_s: float,
-) -> bool:
-    """Return whether a task that has drained for `elapsed_s` should wait for a connection.
-
-    `stream_ports` are the client ports of the connections that are known to be streams.
-    """
-    waits_if_unsure = elapsed_s < timeout_s * AMBIGUOUS_SHARE
-    return any(
-        _is_in_flight(one) or (waits_if_unsure and _may_be_in_flight(one, elapsed_s, timeout_s))
-        for one in connections
-        if one.client_port not in stream_ports
+) -> OpenRequests:
+    """Return the requests of a task that has drained for `elapsed_s`."""
+    routed = tuple(traffic.request_ports)
+    if traffic.has_requests and not routed:
+        routed = (UNKNOWN_PORT,)
+    stream_ports = set(traffic.stream_ports)
+    own = [one for one in connections if one.client_port not in stream_ports]
+    found = OpenRequests(
+        routed,
+        frozenset(one.client_port for one in own if _is_in_flight(one)),
+        frozenset(one.client_port for one in own if _may_be_in_flight(one, elapsed_s, timeout_s)),
     )
+    # A later request on the same connection is not an early one.
+    return found if before.early is None else replace(found, early=before.early & found.ports)
 
 
 def _is_in_flight(connection: TcpConnection) -> bool:

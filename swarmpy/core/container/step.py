@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 from swarmpy.core.container.pod_container import PodObservation
 from swarmpy.core.container.port_readiness import PortCheck
 from swarmpy.core.container.probe import ProbeKind
-from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
+from swarmpy.core.container.requests import DRAIN_TIMEOUT_S, OpenRequests
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.storage.model import data_keys
 from swarmpy.pb.health_pb2 import FailingCheck
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, EndpointSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
+from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
 DEFAULT_GRACE_S = 10.0
 UNROUTE_MAX_S = 2.0
@@ -61,13 +61,13 @@ class ObservedState:
     failed: str = ""
     """Why this node decided to stop the task."""
     stop_since_ms: int | None = None
-    """When this node learned that the managers want the task stopped."""
+    """When this node learned that the managers want the task stopped, or its second drain began."""
     unrouted_at_ms: int | None = None
     """When the task had been removed from the routes of all nodes."""
-    has_routed_requests: bool = False
-    """A router has reported requests in flight to the task."""
-    has_open_requests: bool = False
-    """The task's own connections show requests in flight."""
+    requests: OpenRequests = field(default_factory=OpenRequests)
+    """Known only while the task drains."""
+    is_traffic_held: bool = False
+    """Traffic to its service waits for the next ready task."""
     has_no_clients: bool = False
     """After the task was removed from the routes, its published ports had no connections."""
     policy_wait_reason: str = ""
@@ -257,31 +257,3 @@ def wait_to_restart(task: Task, observed: ObservedState, now_ms: int) -> Step | 
 def drain_timeout_s(settings: Task | EndpointSpec) -> float:
     """Return how long a stopping task may keep running to finish its requests."""
     return settings.drain_timeout_s if settings.HasField("drain_timeout_s") else DRAIN_TIMEOUT_S
-
-
-def needs_drain(task: Task, observed: ObservedState) -> bool:
-    """Return whether the task is asked to stop and may have traffic."""
-    receives_traffic = bool(
-        task.ports or task.loopback_ports or task.addresses or observed.status.ports
-    )
-    return should_stop(task) and observed.status.state == TASK_STATE_RUNNING and receives_traffic
-
-
-def drain_deadline_ms(task: Task, observed: ObservedState, now_ms: int) -> int:
-    """Return the time until which a stopping task keeps running before it decides again.
-
-    It first waits until no node routes to it, and then for its requests in flight.
-    """
-    if not needs_drain(task, observed):
-        return now_ms
-    since_ms = now_ms if observed.stop_since_ms is None else observed.stop_since_ms
-    until_ms = since_ms + int((task.drain_s or UNROUTE_MAX_S) * 1000)
-    if observed.unrouted_at_ms is not None and not task.drain_s:
-        in_flight_ms = int(IN_FLIGHT_S * 1000) if task.ports and not observed.has_no_clients else 0
-        until_ms = min(until_ms, observed.unrouted_at_ms + in_flight_ms)
-    timeout_ms = since_ms + int((task.drain_s + drain_timeout_s(task)) * 1000)
-    if observed.has_routed_requests:
-        return max(until_ms, timeout_ms)
-    if observed.has_open_requests:
-        return max(until_ms, min(timeout_ms, now_ms + int(DRAIN_POLL_S * 1000)))
-    return until_ms

@@ -224,6 +224,11 @@ def is_serving(task: Task) -> bool:
     return is_ready(task) and should_run(task)
 
 
+def serves_while_draining(task: Task) -> bool:
+    """Return whether a stopping task can take the traffic that no other task can."""
+    return task.status.serves_while_draining and is_healthy(task)
+
+
 def since_ms(task: Task) -> int:
     """Return when the task entered its current state, on the managers' clock.
 

@@ -5,15 +5,17 @@
     traffic    flows │◀─────────────── is held ───────────────────────────────▶│ flows
 
 The leader marks the service's endpoints with `hold_s`. Each node ends the hold after that time by
-its own clock, so a hold also ends without a leader.
+its own clock, so a hold also ends without a leader. An old task that waits for a long request
+interrupts the hold, and serves meanwhile (core/container/drain.py).
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from copy import deepcopy
 from math import inf
 
 from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.model.diff import changed_keys, patched
-from swarmpy.core.model.node import is_rebooting
+from swarmpy.core.model.node import is_down, is_rebooting
 from swarmpy.core.model.pod import restarts_of
 from swarmpy.core.model.service import desired_replicas, is_bare, is_current_version, is_job, phase
 from swarmpy.core.model.task import (
@@ -25,6 +27,7 @@ from swarmpy.core.model.task import (
     occupies_slot,
     ran_ms,
     resuming_since_ms,
+    serves_while_draining,
     should_run,
 )
 from swarmpy.core.network.gossip_endpoints import tasks_of
@@ -32,7 +35,7 @@ from swarmpy.core.orchestrator.restart import count_failure
 from swarmpy.core.storage.affinity import awaits_data
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, Service, Task
-from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE, TASK_STATE_RUNNING
 
 START_S = 60.0
 """The default hold time allows this long for a start, beyond the delay that its check declares."""
@@ -73,6 +76,15 @@ def handover_hold_s(successor: Service, tasks: Iterable[Task]) -> float:
     current = list(filter(occupies_slot, tasks))
     may_serve = (is_serving(one) or (should_run(one) and _may_become_ready(one)) for one in current)
     return hold_time_s(successor) if not current or any(may_serve) else 0.0
+
+
+def as_serving(task: Task, nodes: Mapping[str, Node]) -> Task:
+    """Return a task as if it were to keep running if it serves while draining, or else as it is."""
+    if not serves_while_draining(task) or is_down(nodes.get(task.node_id)):
+        return task
+    copy = deepcopy(task)
+    copy.desired_state = TASK_STATE_RUNNING
+    return copy
 
 
 def _follows_a_run(task: Task) -> bool:
@@ -156,14 +168,17 @@ class HoldTimer:
             key: expiry_s
             for key, began_s in self._began_s.items()
             if (expiry_s := began_s + endpoints[key].hold_s) > now_s
-            and not _can_serve(endpoints[key])
+            and not can_serve(endpoints[key])
         }
         ended = [key for key in self._began_s if key not in self._expiries_s]
         return patched(endpoints, ((key, _without_hold(endpoints[key])) for key in ended))
 
 
-def _can_serve(endpoints: ServiceEndpoints) -> bool:
-    """Gossip may announce a new task's address before its ports."""
+def can_serve(endpoints: ServiceEndpoints) -> bool:
+    """Return whether each port has a task.
+
+    Gossip may announce a new task's address before its ports, and an old task may lack a new port.
+    """
     ports = (one for one in endpoints.frontends if not one.retiring)
     return bool(tasks_of(endpoints)) and all(one.backends for one in ports)
 

@@ -8,14 +8,21 @@ A port that is published in any other way comes first. Of several services, the 
 port on that node first gets it.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Final
 
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.protocol import format_protocol
-from swarmpy.core.model.task import has_node, is_live, is_serving, is_terminated, since_ms
+from swarmpy.core.model.task import (
+    has_node,
+    is_live,
+    is_serving,
+    is_terminated,
+    serves_while_draining,
+    since_ms,
+)
 from swarmpy.core.network.ports import port_runs, protocol_suffix
 from swarmpy.core.network.routing import Endpoint, Listener
 from swarmpy.pb.objects_pb2 import Node, Task
@@ -95,6 +102,7 @@ def grants(tasks: Iterable[Task], reserved: Callable[[Listener], str], now_ms: i
         ((claim, task) for task in tasks for claim in task.loopback_ports),
         key=lambda pair: (pair[0].since_ms, pair[1].service_name, pair[1].id),
     )
+    answering = _answering_ids(tasks)
     owners: dict[Listener, Task] = {}
     endpoints: dict[tuple[str, Listener], list[Endpoint]] = {}
     for claim, task in claims:
@@ -102,7 +110,7 @@ def grants(tasks: Iterable[Task], reserved: Callable[[Listener], str], now_ms: i
         owners.setdefault(listener, task)
         if not is_terminated(task):
             found = endpoints.setdefault((task.service_id, listener), [])
-            found.extend(_endpoints(task, claim.port) if is_serving(task) else ())
+            found.extend(_endpoints(task, claim.port) if task.id in answering else ())
 
     serving = {(task.service_id, listener_of(one.port)) for one, task in claims if is_serving(task)}
 
@@ -144,6 +152,16 @@ def _has_claim(task: Task, now_ms: int) -> bool:
     if not is_terminated(task):
         return True
     return task.desired_state != TASK_STATE_REMOVE and now_ms < since_ms(task) + CLAIM_KEPT_MS
+
+
+def _answering_ids(tasks: Collection[Task]) -> set[str]:
+    """Return the serving tasks, and for a service without any, those that serve while draining."""
+    served = {task.service_id for task in tasks if is_serving(task)}
+    return {
+        task.id
+        for task in tasks
+        if is_serving(task) or (serves_while_draining(task) and task.service_id not in served)
+    }
 
 
 def _endpoints(task: Task, port: PortConfig) -> Iterator[Endpoint]:

@@ -66,8 +66,8 @@ def hold_for_predecessors(task: Task, others: Iterable[Task]) -> Task:
 
 
 DEFAULT_STOP_GRACE_S = 10.0
-STOP_MARGIN_S = 60.0
-"""How long to wait for a stopping task beyond its grace period. It covers the default drain."""
+STOP_MARGIN_S = 90.0
+"""How long to wait for a stopping task beyond its grace period. It covers two default drains."""
 
 
 def stop_deadline_ms(stopping: Iterable[Task], now_ms: int, drain_timeout_s: float = 0.0) -> int:
@@ -120,4 +120,5 @@ def _agent_can_report(task: Task, nodes: Mapping[str, Node]) -> bool:
 def _stop_s(task: Task, drain_timeout_s: float) -> float:
     graces = [container.stop_grace_s or DEFAULT_STOP_GRACE_S for container in task.spec.containers]
     drain_s = task.drain_s + max(task.drain_timeout_s, drain_timeout_s)
-    return drain_s + max(graces, default=DEFAULT_STOP_GRACE_S)
+    # A task that has served during its drain drains a second time.
+    return 2 * drain_s + max(graces, default=DEFAULT_STOP_GRACE_S)

@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from typing import Any
 
+from swarmpy.core.findings.catalogue.traffic import requests_cut
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.service import PROBATION_MS, phase
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
@@ -163,7 +165,8 @@ def describe_outcome(revision: StackRevision) -> str:
     mark = "undone by a user" if revision.rolled_back else ""
     summary = "" if is_good(revision) else revision.rollback.summary
     restores = (f"then {one.reason}" for one in revision.restores)
-    return "; ".join(filter(None, (mark, revision.outcome_message, summary, *restores)))
+    cut = (sentence(requests_cut(*entry)) for entry in sorted(revision.cut_requests.items()))
+    return "; ".join(filter(None, (mark, revision.outcome_message, summary, *cut, *restores)))
 
 
 def as_shown(revision: StackRevision, revisions: Sequence[StackRevision]) -> StackRevision:

@@ -13,6 +13,7 @@ from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.connection_table import ConnectionTable
 from swarmpy.dataplane.mesh.ports import covered_by_wildcard, describe_bind_error
 from swarmpy.dataplane.mesh.reactor import Reactor
+from swarmpy.dataplane.mesh.relay import Relay
 from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.mesh.tcp_listener import TcpListener
 from swarmpy.dataplane.mesh.udp_listener import UdpListener
@@ -45,8 +46,8 @@ class ListenerManager:
         self._applied: Mapping[Listener, tuple[Endpoint, ...]] = {}
         """The applied state. Ports that failed to open are omitted, so they are retried."""
         self._table = RoutingTable()
-        self._removed_at_s: dict[Endpoint, float] = {}
-        """When each removed endpoint was first found to have a waiting client."""
+        self._removed_at_s: dict[Relay, float] = {}
+        """When each connection was first found to wait for a removed endpoint."""
 
     def install(self, table: RoutingTable) -> PortErrors:
         """Apply a table whose hosts are IP addresses.
@@ -90,8 +91,8 @@ class ListenerManager:
         )
         return errors
 
-    def awaited_tasks(self) -> set[str]:
-        """Return the ids of the removed tasks from which a client is waiting for a response.
+    def awaited_responses(self) -> list[tuple[str, int]]:
+        """Return the task id and source port of each request that waits for a removed task.
 
         On a connection that was used before, the client's data may need no response, so it counts
         for a limited time. See core/container/requests.py.
@@ -100,13 +101,17 @@ class ListenerManager:
         removed = {relay.target.endpoint for relay in relays}
         if removed:
             removed = removed.difference(*self._applied.values())
-        self._removed_at_s = {one: self._removed_at_s.get(one, now_s) for one in removed}
-        return {
-            endpoint.task_id
+        # A request stays in the result if its task returns to the table.
+        self._removed_at_s = {
+            relay: self._removed_at_s.get(relay, now_s)
             for relay in relays
-            if (endpoint := relay.target.endpoint) in removed
-            and (not relay.has_responded or now_s - self._removed_at_s[endpoint] < REUSED_WAIT_S)
+            if relay.target.endpoint in removed or relay in self._removed_at_s
         }
+        return [
+            (relay.target.endpoint.task_id, relay.source_port)
+            for relay, removed_at_s in self._removed_at_s.items()
+            if not relay.has_responded or now_s - removed_at_s < REUSED_WAIT_S
+        ]
 
     def drain(self, when_idle: Callable[[], None]) -> None:
         """Close every port, and call `when_idle` after the last connection has closed."""

@@ -79,6 +79,11 @@ class Relay:
         self._server = Side(server)
         self._on_end = on_end
 
+    @property
+    def source_port(self) -> int:
+        """The local port of the connection to the endpoint."""
+        return int(self._server.sock.getsockname()[1])
+
     def start(self) -> None:
         """Start relaying. The client has usually sent data already, so it is read first."""
         client, server = self._client, self._server

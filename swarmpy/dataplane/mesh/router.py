@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.network.routing import Listener, RoutingTable
+from swarmpy.core.routes.reports.traffic import merge_traffic
 from swarmpy.dataplane.mesh.listener_manager import ListenerManager
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.socket_factory import SocketFactory
@@ -84,8 +85,11 @@ class MeshRouter:
 
     async def draining(self) -> Sequence[TaskTraffic]:
         """Return the removed tasks from which a client is waiting for a response."""
-        task_ids = await self._run_in_reactor(self._listeners.awaited_tasks)
-        return [TaskTraffic(task_id=task_id, has_requests=True) for task_id in sorted(task_ids)]
+        awaited = await self._run_in_reactor(self._listeners.awaited_responses)
+        return merge_traffic(
+            TaskTraffic(task_id=task_id, has_requests=True, request_ports=[port])
+            for task_id, port in sorted(awaited)
+        )
 
     async def keep(self) -> None:
         """Return immediately: there is no kernel state to repair."""

@@ -182,9 +182,9 @@ class Http1Upstream(Connection):
         self.close()
 
     @property
-    def has_request(self) -> bool:
-        """Whether a request is in flight whose response will end by itself."""
-        return self._handler is not None and not self.has_stream
+    def request_count(self) -> int:
+        """The number of requests in flight whose response will end by itself."""
+        return int(self._handler is not None and not self.has_stream)
 
     @property
     def has_stream(self) -> bool:

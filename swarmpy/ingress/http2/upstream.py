@@ -89,15 +89,15 @@ class Http2Upstream(Http2Connection):
         return is_open and len(self._streams) < self.upstream.streams_max
 
     @property
-    def has_request(self) -> bool:
-        """Whether a request is in flight whose response will end by itself."""
+    def request_count(self) -> int:
+        """The number of requests in flight whose response will end by itself."""
         responses = [stream.response for stream in self._streams.values()]
-        return any(response is None or not response.is_stream for response in responses)
+        return sum(response is None or not response.is_stream for response in responses)
 
     @property
     def has_stream(self) -> bool:
         """Whether the connection carries event streams or gRPC streams, and nothing else."""
-        return bool(self._streams) and not self.has_request
+        return bool(self._streams) and not self.request_count
 
     def begin(self, stream: UpstreamStream, fields: list[Field], *, is_complete: bool) -> int:
         """Open a stream and return its id."""

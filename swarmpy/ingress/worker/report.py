@@ -68,8 +68,9 @@ def draining_traffic(loop: Loop) -> list[TaskTraffic]:
     for one in loop.handlers():
         if isinstance(one, Http1Upstream | Http2Upstream) and one.upstream.is_removed:
             task_id = one.upstream.task_id
-            if one.has_request:
-                found.append(TaskTraffic(task_id=task_id, has_requests=True))
+            if count := one.request_count:
+                ports = [one.local_port] * count
+                found.append(TaskTraffic(task_id=task_id, has_requests=True, request_ports=ports))
             elif one.has_stream:
                 found.append(TaskTraffic(task_id=task_id, stream_ports=[one.local_port]))
     return merge_traffic(found)

@@ -14,11 +14,11 @@ from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.core.model.labels import label_strings
 from swarmpy.core.model.node import is_down, is_rebooting
 from swarmpy.core.model.service import phase, rules_of
-from swarmpy.core.model.task import is_running, should_run
+from swarmpy.core.model.task import is_running, serves_while_draining, should_run
 from swarmpy.core.network.balancer import balancer_endpoints, is_published
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.gossip_endpoints import tasks_of
-from swarmpy.core.network.hold import handover_hold_s, hold_s, reboot_hold_s
+from swarmpy.core.network.hold import as_serving, can_serve, handover_hold_s, hold_s, reboot_hold_s
 from swarmpy.core.network.lost_tasks import has_ended_silently, lost_tasks
 from swarmpy.core.network.manual_endpoints import add_manual_backends
 from swarmpy.core.network.own_names import own_names
@@ -182,7 +182,23 @@ def compute_endpoints(
     row = view.services.find(row_id) or view.load_balancers.find(row_id)
     if row is None:
         return None
+    if isinstance(row, LoadBalancer):
+        tasks = list(selected_tasks(view, row))
+    elif row.spec.task.networks or is_sent_to_all_nodes(row):
+        tasks = list(view.tasks.by("service_id", row_id))
+    else:
+        return None
+    endpoints = _endpoints_of(view, row, tasks, nodes)
+    if endpoints.hold_s and any(map(serves_while_draining, tasks)):
+        unheld = _endpoints_of(view, row, [as_serving(task, nodes) for task in tasks], nodes)
+        if can_serve(unheld):
+            endpoints = unheld
+    return endpoints if endpoints.frontends or endpoints.networks else None
 
+
+def _endpoints_of(
+    view: View, row: Service | LoadBalancer, selected: list[Task], nodes: Mapping[str, Node]
+) -> ServiceEndpoints:
     def find_network(reference: str) -> Network | None:
         named = view.networks.by("name", reference)
         return named[0] if named else view.networks.find(reference)
@@ -190,14 +206,13 @@ def compute_endpoints(
     stack = view.stacks.find(row.stack_id) if row.stack_id else None
     name = "" if stack is None else stack.name
     if isinstance(row, LoadBalancer):
-        selected = selected_tasks(view, row)
         tasks = [task for task in selected if is_published(row.spec, task)]
         balancer = balancer_endpoints(row, tasks, nodes, find_network, name)
         manual = manual_backends(view, row, manual_endpoints(view, row))
         add_manual_backends(balancer, manual, nodes)
         tasks += (backend.task for backend in manual if backend.task is not None)
-    elif row.spec.task.networks or is_sent_to_all_nodes(row):
-        selected = tasks = list(view.tasks.by("service_id", row_id))
+    else:
+        tasks = selected
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
         balancer.has_only_own_names = row.spec.task.pod.is_strict
         if stack is not None and not rules_of(row.spec).is_kubernetes:
@@ -210,8 +225,6 @@ def compute_endpoints(
             # Callers that have not been updated yet reach the successor by the old name and VIP.
             selected = list(view.tasks.by("service_id", new.id))
             balancer.members.extend(service_endpoints(new, selected, nodes).members)
-    else:
-        return None
     balancer.lost_tasks.extend(lost_tasks(selected, nodes))
     if not tasks_of(balancer) and not balancer.external_endpoints:
         balancer.hold_s = _longest_hold_s(view, selected, nodes) or _handover_hold_s(view, row)
@@ -220,7 +233,7 @@ def compute_endpoints(
         used = {held.network_id for task in tasks for held in task.addresses}
         used.update(network.network_id for network in balancer.networks)
         balancer.plaintext = not any_encrypted(map(view.networks.find, used))
-    return balancer if balancer.frontends or balancer.networks else None
+    return balancer
 
 
 def _declares_other_names(change: RowChange) -> bool:

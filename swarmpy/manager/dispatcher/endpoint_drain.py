@@ -82,11 +82,9 @@ class EndpointDrainTracker:
 
 
 def newly_stopping(changes: Iterable[RowChange]) -> list[Task]:
-    """Return the tasks that these task changes newly mark for stopping."""
-    return [
-        change.new
-        for change in changes
-        if change.new is not None
-        and should_stop(change.new)
-        and not (change.old is not None and should_stop(change.old))
-    ]
+    """Return the tasks that these task changes remove from the routes in order to stop them."""
+    return [new for _, _, old, new in changes if new and _is_leaving(new) and not _is_leaving(old)]
+
+
+def _is_leaving(task: Task | None) -> bool:
+    return task is not None and should_stop(task) and not task.status.serves_while_draining

@@ -11,6 +11,8 @@ from collections.abc import Iterable
 
 import structlog
 
+from swarmpy.core.findings.catalogue.traffic import requests_cut
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.events import service_event
 from swarmpy.core.model.service import is_current_version
 from swarmpy.core.model.task import is_ready, is_valid_transition, resuming_since_ms, should_run
@@ -21,6 +23,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import FULL_DISK_RETRY_S
 from swarmpy.manager.controllers.verdicts import neighbors_of
+from swarmpy.manager.deploy.history.stored import revisions_of
 from swarmpy.manager.dispatcher.pacer import Pacer
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.queries.image_pins import pin_reported_digests
@@ -133,6 +136,28 @@ def write_status(ctx: ManagerContext, tx: Transaction, task_id: str, status: Tas
             apply_actions(tx, adopt_identities(tx.view, task, status), ctx.ids, ctx.now_ms)
         apply_actions(tx, pod_events(task, status), ctx.ids, ctx.now_ms)
         _record_crash(ctx, tx, task, edited)
+        if status.cut_requests and not task.status.cut_requests:
+            _record_cut_requests(ctx, tx, edited)
+
+
+def _record_cut_requests(ctx: ManagerContext, tx: Transaction, task: Task) -> None:
+    """Add an event, and add the count to the stack's revision that has replaced the task."""
+    service = tx.services.find(task.service_id)
+    if service is None:
+        return
+    name, count = service.spec.name, task.status.cut_requests
+    finding = requests_cut(name, count)
+    event = service_event(service, finding.code, sentence(finding), warning=True)
+    apply_actions(tx, [event], ctx.ids, ctx.now_ms)
+    if not service.stack_id or is_current_version(service, task):
+        return
+    for row in revisions_of(tx.view, service.stack_id):
+        # A service that was created again counts its versions from 1.
+        is_own = row.created_at_ms >= service.created_at_ms
+        if is_own and row.spec_versions.get(name) == service.spec_version:
+            with tx.stack_revisions.edit(row.id) as revision:
+                revision.cut_requests[name] += count
+            return
 
 
 def _record_crash(ctx: ManagerContext, tx: Transaction, old: Task, task: Task) -> None:

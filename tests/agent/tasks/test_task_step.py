@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmpy.agent.tasks.task_step import next_step
+from swarmpy.core.container.requests import OpenRequests
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import (
     AwaitExit,
@@ -201,9 +202,9 @@ def test_an_unrouted_task_finishes_requests_in_flight_and_stops() -> None:
 
 def test_a_task_waits_for_its_requests_until_the_drain_timeout() -> None:
     stopping = task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)])
-    routed = {"stop_since_ms": NOW - 5000, "has_routed_requests": True}
-    direct = {"stop_since_ms": NOW - 5000, "has_open_requests": True}
-    assert step(TASK_STATE_RUNNING, UP, stopping, **routed) == Wait(NOW + 25_000)
+    routed = {"stop_since_ms": NOW - 5000, "requests": OpenRequests(routed=[40000])}
+    direct = {"stop_since_ms": NOW - 5000, "requests": OpenRequests(direct=frozenset({40000}))}
+    assert step(TASK_STATE_RUNNING, UP, stopping, **routed) == Wait(NOW + 200)
     assert step(TASK_STATE_RUNNING, UP, stopping, **direct) == Wait(NOW + 200)
     for timeout_s in (5, 0):
         stopping.drain_timeout_s = timeout_s

@@ -4,7 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from swarmpy.core.container.requests import TcpConnection, has_requests
+from swarmpy.core.container.drain import drain_step
+from swarmpy.core.container.requests import OpenRequests, TcpConnection, open_requests
+from swarmpy.core.container.step import ObservedState
+from swarmpy.pb.http_pb2 import TaskTraffic
+from swarmpy.pb.objects_pb2 import NetworkAddress, Task, TaskStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
+
+STOPPING = Task(desired_state=TASK_STATE_SHUTDOWN, addresses=[NetworkAddress()])
+UNROUTED = ObservedState(TaskStatus(state=TASK_STATE_RUNNING), stop_since_ms=0, unrouted_at_ms=0)
 
 
 def connection(segments, received_ago_s, sent_ago_s, **more):
@@ -21,7 +29,9 @@ def waited_s(first, *, keeps_sending=False, stream_ports=()):
             sent_ago_s=first.sent_ago_s + (0 if keeps_sending else elapsed_s),
             acknowledged_ago_s=first.acknowledged_ago_s + elapsed_s,
         )
-        if not has_requests([now], stream_ports, elapsed_s, 30):
+        traffic = TaskTraffic(stream_ports=stream_ports)
+        requests = open_requests(OpenRequests(), [now], traffic, elapsed_s, 30)
+        if drain_step(STOPPING, replace(UNROUTED, requests=requests), elapsed_s * 1000) is None:
             return elapsed_s
     return 30
 
@@ -53,3 +63,16 @@ def test_a_response_that_is_still_being_produced_gets_a_third_of_the_timeout():
 
 def test_a_stream_that_the_ingress_has_reported_is_not_awaited():
     assert waited_s(connection((5, 4), 1, 3), stream_ports={40000}) == 0
+
+
+def test_a_request_that_a_router_and_a_socket_show_counts_once():
+    download = connection((1, 900), 50, 0, unsent_bytes=4096)
+    traffic = TaskTraffic(has_requests=True, request_ports=[download.client_port, 50000, 50000])
+    assert open_requests(OpenRequests(), [download], traffic, 0, 30).count == 3
+
+
+def test_a_connection_that_has_been_idle_brings_no_early_request():
+    requests = OpenRequests(early=frozenset({40000}))
+    for segments, expected in (((1, 0), {40000}), ((1, 1), set()), ((2, 0), set())):
+        requests = open_requests(requests, [connection(segments, 2, 2)], TaskTraffic(), 0, 30)
+        assert requests.early == expected

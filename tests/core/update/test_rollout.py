@@ -166,7 +166,7 @@ def test_an_unresponsive_agent_delays_the_start_only_until_the_deadline() -> Non
         # Its agent has no session, but may still be alive.
         row.status.state = NODE_STATE_UNKNOWN
     cluster.deploy(spec)
-    cluster.settle(69_000)
+    cluster.settle(99_000)
     assert not cluster.running()
     cluster.settle(2_000)
     assert cluster.images() == ["web:2"]

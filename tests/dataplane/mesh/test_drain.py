@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 from swarmpy.core.network.routing import Endpoint
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.pb.http_pb2 import TaskTraffic
 from tests.dataplane.backends import HOST, TcpClient, free_port, table, tcp_task
 
 
@@ -41,7 +40,11 @@ async def test_a_removed_task_is_awaited_until_it_has_responded() -> None:
         await requested.wait()
         assert not await mesh.draining(), "no endpoint has been removed yet"
         await mesh.install(table("tcp", port, new))
-        assert await mesh.draining() == [TaskTraffic(task_id="slow", has_requests=True)]
+        [traffic] = await mesh.draining()
+        assert (traffic.task_id, traffic.has_requests) == ("slow", True)
+        assert len(traffic.request_ports) == 1
+        await mesh.install(table("tcp", port, old))
+        assert await mesh.draining() == [traffic], "it also counts if the task has returned"
         may_answer.set()
         assert await client.reader.readline() == b"a question\n"
         assert not await mesh.draining(), "an idle connection does not count"

@@ -9,6 +9,7 @@ import json
 import sys
 import sysconfig
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -139,6 +140,30 @@ def test_ten_good_deployments_fail_no_request(stack):
     assert load.failures() == []
     assert stack.outcomes()[-len(GOOD) :] == ["succeeded"] * len(GOOD)
     assert stack.swarmpy("status").returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "duration_s", "is_cut"),
+    [(ROUTE, 20, False), (ROUTE, 600, True), (f"{ROUTE}:{PUBLISHED}", 600, True)],
+    ids=["finishes", "cut-behind-a-route", "cut-at-a-published-port"],
+)
+def test_a_long_request_holds_up_no_other_visitor(stack, name, duration_s, is_cut):
+    host = stack.cluster.hosts[0]
+    body = json.dumps({"duration_s": duration_s})
+    argv = ("curl", "-sd", body, "--connect-to", f"::{host.address}:", f"http://{name}/")
+    with stack.start().running() as load, ThreadPoolExecutor() as pool:
+        long_request = pool.submit(host.exec, *argv, check=False, timeout_s=TIMEOUT_S)
+        load.next_responses()
+        began_s = time.time()
+        result = stack.deploy()
+        assert result.returncode == 0
+    assert load.failures() == []
+    served_s = [one.began_s - began_s for one in load.requests if one.body == "version 1"]
+    assert max(served_s) > 10, "the old task has served during its drain"
+    assert (long_request.result() != "version 1") == is_cut
+    history = stack.swarmpy("stack", "history", "plain")
+    for output in (result.stderr, history.stdout):
+        assert ("1 request still open" in output and "x-swarmpy.drain" in output) == is_cut
 
 
 def test_no_request_fails_if_another_port_opens_first(stack):

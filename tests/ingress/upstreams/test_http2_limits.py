@@ -92,4 +92,4 @@ def test_a_request_that_is_not_yet_sent_when_the_task_says_goaway_is_repeated():
             client.setblocking(False)
             assert not peek(client)
             assert upstream.shared is not connection
-            assert upstream.shared.has_request
+            assert upstream.shared.request_count

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
@@ -46,11 +47,11 @@ class FakeDataPlane:
     async def draining(self) -> Sequence[TaskTraffic]:
         if self.has_answered.is_set() or not self.tables:
             return ()
-        *earlier, current = (
+        routed = (
             {one.task_id for endpoints in table.endpoints.values() for one in endpoints}
             for table in self.tables
         )
-        removed = sorted(set[str]().union(*earlier) - current)
+        removed = sorted({key for before, after in pairwise(routed) for key in before - after})
         return [TaskTraffic(task_id=task_id, has_requests=True) for task_id in removed]
 
     async def keep(self) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from itertools import pairwise
 
 from swarmpy.core.routes.matcher import Matcher, compile_rules
 from swarmpy.core.routes.table import IngressTable
@@ -48,11 +49,11 @@ class FakeIngress:
     def draining(self) -> Sequence[TaskTraffic]:
         if self.has_answered.is_set() or not self.tables:
             return ()
-        *earlier, current = (
+        routed = (
             {one.task_id for pool in table.pools.values() for one in pool.upstreams}
             for table in self.tables
         )
-        removed = sorted(set[str]().union(*earlier) - current)
+        removed = sorted({key for before, after in pairwise(routed) for key in before - after})
         return [TaskTraffic(task_id=task_id, has_requests=True) for task_id in removed]
 
     async def report(self) -> IngressReport:

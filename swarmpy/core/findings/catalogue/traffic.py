@@ -1,6 +1,7 @@
 """Findings about ports, routes and requests during an update."""
 
 from swarmpy.core.findings.finding import note, risk, warning
+from swarmpy.pb.findings_pb2 import Finding
 
 DIRECT_CLIENTS_NOT_HELD = warning(
     "DirectClientsNotHeld",
@@ -24,6 +25,13 @@ START_EXCEEDS_HOLD = warning(
     "requests to {object} can fail during this update, because its last start took {seconds_text} "
     "s, which is longer than requests are held",
     "raise x-swarmpy.hold",
+)
+REQUESTS_CUT = warning(
+    "RequestsCut",
+    "{object} was stopped with {requests_text} still open at the end of its drain",
+    "raise x-swarmpy.drain to give long transfers more time",
+    meaning="A task was stopped with open requests. They are cut, unless the application finishes "
+    "them within its `stop_grace_period`.",
 )
 CONNECTIONS_CLOSED = note(
     "ConnectionsClosed",
@@ -181,3 +189,8 @@ RESTORE_KEEPS_PORT_CLOSED = warning(
     "{ports} of {object} stays closed, because it would bypass the restrictions of a route",
     "to publish it all the same, deploy a file that has it",
 )
+
+
+def requests_cut(service: str, count: int) -> Finding:
+    requests = "1 request" if count == 1 else f"{count} requests"
+    return REQUESTS_CUT(service, cut_requests=count, requests_text=requests)

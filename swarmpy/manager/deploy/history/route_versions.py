@@ -15,7 +15,7 @@ from swarmpy.core.model.actions import (
     SetTaskPrefixes,
 )
 from swarmpy.core.model.service import is_job, runs_to_completion
-from swarmpy.core.model.task import is_live, should_run
+from swarmpy.core.model.task import is_live, is_ready, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.release.history import has_changed, releases_in
 from swarmpy.core.release.outcome import is_open
@@ -206,6 +206,7 @@ def _answering_revisions(
     by_version = _history_by_version(tx, service)
     tasks = tx.view.tasks.by("service_id", service.id)
     versions = {task.spec_version for task in tasks if is_live(task) and should_run(task)}
+    versions.update(task.spec_version for task in tasks if is_ready(task))  # also while it drains
     versions.add(service.spec_version)
     outcome = by_version.get(service.spec_version, Revision()).verdict.outcome
     if outcome == REVISION_OUTCOME_IN_PROGRESS:
