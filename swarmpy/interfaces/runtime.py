@@ -83,6 +83,8 @@ class Dependencies:
     """The registry logins that the task may use."""
     concurrent_task_ids: frozenset[str] = frozenset()
     """The other tasks of the slot on this node that keep running, as in a start-first update."""
+    is_wanted: Callable[[str], bool] = field(default=lambda _task_id: False, compare=False)
+    """Returns whether a task of this node is to keep running, at the time of the call."""
 
     def find(self, kind: str, reference: FileReference) -> ConfigSpec | SecretSpec | None:
         """Return the current target of a reference; `kind` is "config" or "secret"."""

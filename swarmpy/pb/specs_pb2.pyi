@@ -684,6 +684,7 @@ class HostOptions(_message.Message):
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
     DOMAIN_FIELD_NUMBER: _builtins.int
     NO_NETWORK_FIELD_NUMBER: _builtins.int
+    UMASK_FIELD_NUMBER: _builtins.int
     privileged: _builtins.bool
     """gives the container full root access to the node"""
     ipc: _builtins.str
@@ -715,6 +716,8 @@ class HostOptions(_message.Message):
     """domain name of the container"""
     no_network: _builtins.bool
     """loopback interface only"""
+    umask: _builtins.int
+    """needs Docker Engine 29.8"""
     @_builtins.property
     def security_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """in the engine's syntax: "seccomp=unconfined" """
@@ -769,14 +772,20 @@ class HostOptions(_message.Message):
         annotations: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         domain: _builtins.str = ...,
         no_network: _builtins.bool = ...,
+        umask: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_swappiness", b"_swappiness", "block_io", b"block_io", "swappiness", b"swappiness"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_swappiness", b"_swappiness", "_umask", b"_umask", "block_io", b"block_io", "swappiness", b"swappiness", "umask", b"umask"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_swappiness", b"_swappiness", "annotations", b"annotations", "block_io", b"block_io", "cgroup", b"cgroup", "cgroup_parent", b"cgroup_parent", "cpu_shares", b"cpu_shares", "cpus", b"cpus", "device_rules", b"device_rules", "domain", b"domain", "groups", b"groups", "ipc", b"ipc", "no_network", b"no_network", "no_oom_kill", b"no_oom_kill", "oom_score", b"oom_score", "pid", b"pid", "privileged", b"privileged", "realtime_period_us", b"realtime_period_us", "realtime_us", b"realtime_us", "runtime", b"runtime", "security_options", b"security_options", "shm_bytes", b"shm_bytes", "storage_options", b"storage_options", "swap_bytes", b"swap_bytes", "swappiness", b"swappiness", "sysctls", b"sysctls", "ulimits", b"ulimits", "user_namespace", b"user_namespace", "uts", b"uts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_swappiness", b"_swappiness", "_umask", b"_umask", "annotations", b"annotations", "block_io", b"block_io", "cgroup", b"cgroup", "cgroup_parent", b"cgroup_parent", "cpu_shares", b"cpu_shares", "cpus", b"cpus", "device_rules", b"device_rules", "domain", b"domain", "groups", b"groups", "ipc", b"ipc", "no_network", b"no_network", "no_oom_kill", b"no_oom_kill", "oom_score", b"oom_score", "pid", b"pid", "privileged", b"privileged", "realtime_period_us", b"realtime_period_us", "realtime_us", b"realtime_us", "runtime", b"runtime", "security_options", b"security_options", "shm_bytes", b"shm_bytes", "storage_options", b"storage_options", "swap_bytes", b"swap_bytes", "swappiness", b"swappiness", "sysctls", b"sysctls", "ulimits", b"ulimits", "umask", b"umask", "user_namespace", b"user_namespace", "uts", b"uts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__swappiness: _TypeAlias = _typing.Literal["swappiness"]  # noqa: Y015
     _WhichOneofArgType__swappiness: _TypeAlias = _typing.Literal["_swappiness", b"_swappiness"]  # noqa: Y015
+    _WhichOneofReturnType__umask: _TypeAlias = _typing.Literal["umask"]  # noqa: Y015
+    _WhichOneofArgType__umask: _TypeAlias = _typing.Literal["_umask", b"_umask"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__swappiness) -> _WhichOneofReturnType__swappiness | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__umask) -> _WhichOneofReturnType__umask | None: ...
 
 Global___HostOptions: _TypeAlias = HostOptions  # noqa: Y015
 

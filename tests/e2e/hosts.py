@@ -152,7 +152,9 @@ class Host:
         own.mkdir(parents=True, exist_ok=True)
         self.exec("mount", "--bind", str(own), path)
 
-    def start_engine(self, timeout_s: float = 30, *, live_restore: bool = True) -> None:
+    def start_engine(
+        self, timeout_s: float = 30, *, live_restore: bool = True, flags: Sequence[str] = ()
+    ) -> None:
         """Start this host's dockerd and wait until it responds."""
         for stale in self._pid_files:
             stale.unlink(missing_ok=True)
@@ -169,6 +171,7 @@ class Host:
                 f"--cgroup-parent=/{self.namespace}",
                 "--log-level=warn",
                 f"--live-restore={str(live_restore).lower()}",
+                *flags,
             ),
             self.root / "dockerd.log",
         )

@@ -15,7 +15,7 @@ _ENGINE_OPTIONS = names("""
     host.uts host.user_namespace host.cgroup host.cgroup_parent host.runtime host.shm_bytes
     host.no_oom_kill host.cpu_shares host.cpus host.realtime_us host.realtime_period_us
     host.storage_options host.device_rules host.block_io host.annotations host.domain
-    host.no_network
+    host.no_network host.umask
 """)
 """Options of `docker run` that only Compose files can set."""
 _SCHEDULING = names("""

@@ -59,6 +59,10 @@ RATE = [{"Path": "/dev/sda", "Rate": 1 << 20}]
             "cpus: 1.5, mem_limit: 1g, pids_limit: 9, cpuset: 0-1, cpu_shares: 512",
             {"NanoCpus": 1_500_000_000, "Memory": 1 << 30, "PidsLimit": 9, "CpuShares": 512},
         ),
+        ("umask: 027", {"Umask": 0o027}),
+        ("umask: '0o077'", {"Umask": 0o077}),
+        ("umask: 18", {"Umask": 0o022}),
+        ("umask: 0", {"Umask": 0}),
         ("cpu_quota: 50000", {"NanoCpus": 500_000_000}),
         (
             "mem_limit: 1g, memswap_limit: -1, mem_swappiness: 0",

@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.model.task import has_node, is_live
-from swarmpy.errors import InUse, WrongState
+from swarmpy.errors import InUse, StateConflict, WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import specs_pb2 as s
@@ -433,6 +433,23 @@ async def test_a_volume_with_other_options_is_refused_at_first_and_reported_in_u
         await deploy_with("3g")
     await deploy_with("2g")
     assert (scene.files(), scene.problems()) == (ROW, {})
+
+
+@simulated
+async def test_a_new_password_of_a_share_restarts_its_services_once(scene):
+    async def deploy_with(password, device="//nas/docs"):
+        options = {"type": "cifs", "device": device, "o": f"username=ann,password={password}"}
+        volumes = [s.VolumeSpec(name="s_docs", options=options)]
+        stack = s.StackSpec(name="s", services=[user("s_docs")], volumes=volumes)
+        await scene.call("DeployStack", api.DeployStackRequest(spec=stack), 30)
+        [task] = filter(is_live, scene.view.tasks)
+        return task.id
+
+    first, second = await deploy_with("first"), await deploy_with("second")
+    assert first != second == await deploy_with("second")
+    assert scene.problems() == {}
+    with pytest.raises(StateConflict, match="cannot change its options"):
+        await deploy_with("second", device="//nas/other")
 
 
 @simulated

@@ -39,6 +39,9 @@ class StartGate:
         self.is_synced = False
         """A manager has sent a full assignment set. Desired states read from disk can be stale."""
 
+    def is_wanted(self, task_id: str) -> bool:
+        return task_id in self.tasks and self.tasks[task_id].is_wanted
+
     def concurrent_task_ids(self, task: Task) -> frozenset[str]:
         """Return the other tasks of a task's slot that it does not wait for."""
         return frozenset(

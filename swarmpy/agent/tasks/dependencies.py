@@ -134,7 +134,10 @@ async def prepare(
         for source, volume in dependencies.volumes.items()
     }
     dependencies = replace(
-        dependencies, volumes=volumes, concurrent_task_ids=gate.concurrent_task_ids(task)
+        dependencies,
+        volumes=volumes,
+        concurrent_task_ids=gate.concurrent_task_ids(task),
+        is_wanted=gate.is_wanted,
     )
     await runtime.prepare(expand_task(task, dependencies.find, dependencies.values), dependencies)
 

@@ -522,6 +522,12 @@ RECORDED_REVISIONS: Final = _register(
     "record a command in a stack's history",
     fields=("RevisionOutcome.REVISION_OUTCOME_RECORDED",),
 )
+UMASK: Final = _register_for_tasks(
+    "umask",
+    "set a umask",
+    lambda spec: any(one.host.HasField("umask") for one in all_containers(spec)),
+    fields=("HostOptions.umask",),
+)
 RISK_CONSENT: Final = _register("risk-consent", "refuse a change that has a risk")
 
 RELEASE_0_7: Final = frozenset({

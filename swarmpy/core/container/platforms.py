@@ -1,5 +1,6 @@
 """Decides which nodes can run an image, given the platforms that it was built for."""
 
+import re
 from collections.abc import Iterable, Sequence
 
 from swarmpy.core.container.images import digests_for
@@ -28,6 +29,12 @@ def platform_name(platform: Platform) -> str:
 
 def has_engine(node: Node) -> bool:
     return node.description.engine.startswith("docker")
+
+
+def has_engine_before(node: Node, version: tuple[int, int]) -> bool:
+    """Return whether a node is known to have a Docker Engine that is older than this."""
+    found = re.match(r"docker (\d+)\.(\d+)", node.description.engine)
+    return found is not None and (int(found[1]), int(found[2])) < version
 
 
 def can_run(node: Platform, image: Platform) -> bool:

@@ -86,7 +86,8 @@ PROCESS = Unsupported(
             "host.ipc", "host.no_network", "host.no_oom_kill", "host.oom_score", "host.pid",
             "host.privileged", "host.realtime_period_us", "host.realtime_us", "host.runtime",
             "host.security_options", "host.shm_bytes", "host.storage_options", "host.swap_bytes",
-            "host.swappiness", "host.sysctls", "host.ulimits", "host.user_namespace", "host.uts",
+            "host.swappiness", "host.sysctls", "host.ulimits", "host.umask", "host.user_namespace",
+            "host.uts",
             "post_start.privileged", "post_start.user", "pre_stop.privileged", "pre_stop.user",
             "termination_message_from_log", "termination_message_path",
         }

@@ -4,7 +4,8 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.model.kubernetes.claims import BOUND_LABEL
-from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts
+from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts, nonlocal_data_reason
+from swarmpy.core.storage.volumes.options import has_new_share_options
 from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import (
@@ -98,11 +99,15 @@ def _is_first_binding(volume: Volume, new: VolumeSpec) -> bool:
 def reject_immutable_change(old: VolumeSpec, new: VolumeSpec) -> None:
     """Raise StateConflict if a change of a spec would change where the data is stored."""
     changed = [field for field in IMMUTABLE_FIELDS if getattr(old, field) != getattr(new, field)]
+    if has_new_share_options(new, old):
+        changed.remove("options")
     if (old.scope == VOLUME_SCOPE_SLOT) != (new.scope == VOLUME_SCOPE_SLOT):
         changed.append("scope to or from slot")
     if changed:
+        copy = "copy the data with swarmpy volume backup and swarmpy volume restore"
+        if nonlocal_data_reason(old) or nonlocal_data_reason(new):  # those commands refuse it
+            copy = "copy any data that it needs with a container that mounts both"
         raise StateConflict(
             f"volume {new.name!r} cannot change its {changed[0]} while it exists",
-            remedy="give it another name in the manifest, which keeps the old volume, and copy "
-            "the data with swarmpy volume backup and swarmpy volume restore",
+            remedy=f"give it another name in the manifest, which keeps the old volume, and {copy}",
         )

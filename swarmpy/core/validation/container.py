@@ -92,6 +92,7 @@ def _check_options(host: HostOptions, errors: ErrorList) -> None:
             errors.add("device_rules", f"has {rule!r}", "a rule like 'c 13:* rmw'", "correct it")
     errors.check_number("oom_score", host.oom_score, -1000, 1000)
     errors.check_number("swappiness", host.swappiness, 0, 100)
+    errors.check_number("umask", host.umask, 0, 0o777)
     for field in ("shm_bytes", "cpu_shares", "realtime_us", "realtime_period_us"):
         errors.check_number(field, getattr(host, field), 0, 1 << 62)
     errors.check_number("swap_bytes", host.swap_bytes, -1, 1 << 62)

@@ -16,7 +16,7 @@ from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
-from swarmpy.core.stack.restarts import with_restarts
+from swarmpy.core.stack.restarts import with_restarts, with_share_restarts
 from swarmpy.core.stack.route_succession import claim_times, path_specificity
 from swarmpy.core.storage.policy_changes import Expiry, reduced_protection
 from swarmpy.errors import InUse
@@ -140,6 +140,7 @@ class StackChanges:
         planned = with_reruns(planned, retried, tasks_of, reruns)
         if not is_rollback:
             planned = with_restarts(planned, stored, tasks_of, digests)
+        planned = with_share_restarts(planned, stored, self.tx.view.volumes.get)
         for service_id, _ in () if reruns.verdict_of else planned.update_services:
             reject_if_stopped(self.tx.view.services.get(service_id))
         if not reruns.verdict_of:

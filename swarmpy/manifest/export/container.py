@@ -211,6 +211,7 @@ def _host(host: HostOptions | None) -> dict[str, Any]:
         "cpu_rt_period": host.realtime_period_us,
         "memswap_limit": "-1" if host.swap_bytes == -1 else size(host.swap_bytes),
         "mem_swappiness": str(host.swappiness) if host.HasField("swappiness") else "",
+        "umask": f"0{host.umask:03o}" if host.HasField("umask") else "",
         "storage_opt": dict(host.storage_options),
         "device_cgroup_rules": list(host.device_rules),
         "annotations": dict(host.annotations),

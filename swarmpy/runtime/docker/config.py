@@ -99,7 +99,7 @@ def host_settings(spec: ContainerSpec) -> dict[str, Any]:
         **_shares(host),
         **_block_io(host.block_io),
     }
-    return {key: value for key, value in settings.items() if value} | _swappiness(host)
+    return {key: value for key, value in settings.items() if value} | _optional_settings(host)
 
 
 def _shares(host: HostOptions) -> dict[str, Any]:
@@ -112,9 +112,14 @@ def _shares(host: HostOptions) -> dict[str, Any]:
     }
 
 
-def _swappiness(host: HostOptions) -> dict[str, int]:
-    """Swappiness is handled separately because 0 is a meaningful value."""
-    return {"MemorySwappiness": host.swappiness} if host.HasField("swappiness") else {}
+def _optional_settings(host: HostOptions) -> dict[str, int]:
+    """Return the settings for which 0 is a meaningful value."""
+    settings = {}
+    if host.HasField("swappiness"):
+        settings["MemorySwappiness"] = host.swappiness
+    if host.HasField("umask"):
+        settings["Umask"] = host.umask
+    return settings
 
 
 def _block_io(block_io: BlockIo) -> dict[str, Any]:

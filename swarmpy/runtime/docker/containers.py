@@ -17,6 +17,7 @@ from typing import Any
 import structlog
 from docker import APIClient
 from docker.errors import APIError, ImageNotFound, NotFound
+from docker.utils import version_lt
 
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
@@ -60,11 +61,11 @@ from swarmpy.runtime.docker.config import (
     use_fallback_port,
     use_image,
 )
+from swarmpy.runtime.docker.default_limits import DefaultLimits
 from swarmpy.runtime.docker.gpus import GpuAllocator
 from swarmpy.runtime.docker.images.ensure import Images
 from swarmpy.runtime.docker.images.records import PullRecords
 from swarmpy.runtime.docker.listing import is_running
-from swarmpy.runtime.docker.log_limits import LogLimits
 from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_networks
 from swarmpy.runtime.docker.pod.pod_volumes import PodVolumes
 from swarmpy.runtime.docker.pod.pods import (
@@ -125,6 +126,10 @@ def create(client: APIClient, plan: ContainerPlan, warnings: list[str]) -> str |
 
     The engine's warnings, such as about a discarded limit, are appended to `warnings`.
     """
+    if "Umask" in plan.body["HostConfig"] and version_lt(client.api_version, UMASK_API_VERSION):
+        raise TaskRefused(
+            "the engine of this node cannot set a umask", remedy="upgrade it to 29.8 or later"
+        )
     try:
         created: Json = client.create_container_from_config(_body(client, plan), plan.name)  # type: ignore[no-untyped-call]
         created_id = str(created["Id"])
@@ -210,6 +215,7 @@ def _stack_sources(inspected: Json) -> list[str]:
 
 CONFINED_LABEL = "swarmpy.confined_mounts"
 """On the containers of a task that mounts its stack's own directory under pod security."""
+UMASK_API_VERSION = "1.56"
 WARNING_MAX_CHARS = 300
 MESSAGE_MAX_BYTES = 4096
 REMOVE_POLLS = 100
@@ -240,7 +246,7 @@ class Containers:
         self._files = memory_directory(node_id, directory / "files")
         self.pull_records = PullRecords(directory / "images.json", clock)
         self._images = Images(engine, self.pull_records, clock)
-        self.log_limits = LogLimits(engine, node_id, clock)
+        self.default_limits = DefaultLimits(engine, node_id, clock)
         self._gpus = GpuAllocator(engine, node_id)
         self._networks = Networks(engine, node_id, clock, dns_server)
         self._pod_volumes = PodVolumes(self._files.with_name(f"{self._files.name}-subpaths"))
@@ -344,6 +350,12 @@ class Containers:
     def warnings(self, task_id: str, name: str) -> tuple[str, ...]:
         """Return the engine's warnings about a container that this process created."""
         return self._warnings.get((task_id, name), ())
+
+    async def add_warnings(self, task_id: str, warnings: Sequence[str]) -> None:
+        """Add to the warnings of a task's first container."""
+        if warnings and (names := await self.names(task_id)):
+            known = self.warnings(task_id, names[0])
+            self._warnings[task_id, names[0]] = tuple(dict.fromkeys((*known, *warnings)))
 
     def progress(self, task_id: str) -> str:
         """Return a status message on what the creation of a task is waiting for."""
@@ -603,7 +615,7 @@ class Containers:
                 plan.body["Entrypoint"] = await self._engine.call(
                     "inspect an image", lambda c: image_entrypoint(c, image.reference)
                 )
-            await self.log_limits.apply(plan.body)
+            await self.default_limits.apply(plan.body)
         if selinux.ENGINE_OPTION in await self._engine.security_options():
             await asyncio.to_thread(
                 selinux.label_mounts, plan.body["HostConfig"], task, self._files

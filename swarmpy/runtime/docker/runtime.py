@@ -35,7 +35,7 @@ from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import nonlocal_data_reason
+from swarmpy.core.model.volumes import export_of, nonlocal_data_reason
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.errors import EngineUnavailable, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
@@ -73,6 +73,7 @@ from swarmpy.runtime.docker.mounts import (
 from swarmpy.runtime.docker.namespaces import connect_inside
 from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL, MESSAGE_FROM_LOG_LABEL, run_number
 from swarmpy.runtime.docker.repeated_errors import RepeatedErrors
+from swarmpy.runtime.docker.shares import Shares
 from swarmpy.runtime.docker.state import (
     container_of,
     has_process,
@@ -152,6 +153,7 @@ class DockerRuntime:
         self._hold = DockerHold(self._engine, directory / "paused", clock)
         self._pauses = Pauses(self._hold.hold, self._volumes_of)
         self._pools = LazyPools(self._engine, node_id, self._remove_from_engine)
+        self._shares = Shares(self._engine, node_id, clock, self._remove_from_engine)
         directories = EngineVolumeDirectories(self._engine, node_id, self._pools)
         self.volume_data = LocalVolumeData(directories, clock, self.written_sources, node_id)
         self.before_remove: Callable[[str], Awaitable[None]] | None = None
@@ -206,7 +208,7 @@ class DockerRuntime:
             self._errors.clear()  # the outage is reported instead
             self._engine.forget_configuration()
             self._storage.forget_configuration()
-            self._containers.log_limits.forget_configuration()
+            self._containers.default_limits.forget_configuration()
             raise
 
     def faults(self) -> list[NodeFault]:
@@ -314,12 +316,16 @@ class DockerRuntime:
     # --- lifecycle
 
     async def prepare(self, task: Task, needs: Dependencies) -> None:
+        warnings = []
         for volume in needs.volumes.values():
+            if export_of(volume.spec):
+                warnings.append(await self._shares.renew(volume, needs.is_wanted))
             if nonlocal_data_reason(volume.spec):
                 await self._engine.call("inspect a volume", partial(check_options, volume=volume))
             if is_subvolume(volume) or await self._pools.are_in_use():
                 await self._pools.volumes.prepare_for_task(volume, task.id)
         await self._containers.prepare(task, needs)
+        await self._containers.add_warnings(task.id, list(filter(None, warnings)))
 
     async def ensure_images(self, task: Task, needs: Dependencies) -> None:
         await self._containers.ensure_images(task, needs)

@@ -191,10 +191,10 @@ def _stored(container: Json, size_bytes: int, log_bytes: int) -> StoredContainer
 
 def _measure(client: APIClient, storage: NodeStorage, timeout_s: float) -> Mapping[str, int]:
     """Set the totals of `storage`, and return the unshared size of each image and container."""
-    response = None
+    url, response = engine_url(client, "/system/df"), None
     if timeout_s > 0:
         with contextlib.suppress(Timeout):
-            response = client.get(engine_url(client, "/system/df"), timeout=timeout_s)
+            response = client.get(url, params={"verbose": "true"}, timeout=timeout_s)
     if response is None:
         storage.warnings.append(f"the engine measured no sizes within {MEASURE_TIMEOUT_S} s")
         return {}
@@ -202,7 +202,7 @@ def _measure(client: APIClient, storage: NodeStorage, timeout_s: float) -> Mappi
         storage.warnings.append(f"the engine measured no sizes: {error_text(response)}")
         return {}
     found = response.json()
-    # API 1.52 moved the lists and totals into one object per type.
+    # API 1.52 moved the lists and totals into one object per type, with items only if verbose.
     images, containers, volumes = (
         found.get(f"{kind}s") or (found.get(f"{kind}Usage") or {}).get("Items") or []
         for kind in ("Image", "Container", "Volume")

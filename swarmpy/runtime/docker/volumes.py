@@ -120,7 +120,7 @@ async def stored_volumes(engine: Engine, node_id: str, is_present: IsPresent) ->
                     is_local=bool(subvolume_of(item))
                     or (item["Driver"] == LOCAL and not item["Options"]),
                     is_subvolume=bool(subvolume_of(item)),
-                    options=_options(item),
+                    options=engine_options(item),
                 ),
             )
             for item in named
@@ -158,11 +158,11 @@ def volume_facts(item: Json) -> DataFacts:
         shared=is_network_volume(spec),
         fingerprint="" if identity == f"{EXTERNAL_IDENTITY}0" else identity,
         identity=identity,
-        options=_options(item),
+        options=engine_options(item),
     )
 
 
-def _options(item: Json) -> EngineOptions | None:
+def engine_options(item: Json) -> EngineOptions | None:
     if subvolume_of(item):
         return None
     return EngineOptions(driver=item["Driver"], options=item["Options"])
@@ -172,7 +172,7 @@ def check_options(client: APIClient, volume: Volume) -> None:
     """Raise TaskRefused if the engine would ignore the options of a volume that no task uses."""
     name = engine_name(volume)
     found = _inspect(client, name)
-    difference = "" if found is None else ignored_options(volume.spec, _options(found))
+    difference = "" if found is None else ignored_options(volume.spec, engine_options(found))
     filters = {"volume": name, "label": TASK_LABEL}
     if difference and not client.containers(all=True, filters=filters):
         error = options_error(name, "this node", difference)
@@ -208,10 +208,10 @@ async def volume_identity(engine: Engine, name: str, is_present: IsPresent) -> s
 
 async def is_in_use(engine: Engine, volume: Volume) -> bool:
     """Return whether a container that has not stopped mounts a volume."""
-    return any(item["State"] not in STOPPED for item in await _users(engine, volume))
+    return any(item["State"] not in STOPPED for item in await containers_using(engine, volume))
 
 
-async def _users(engine: Engine, volume: Volume) -> list[Json]:
+async def containers_using(engine: Engine, volume: Volume) -> list[Json]:
     def find(client: APIClient) -> list[Json]:
         listed = client.containers(all=True, filters={"volume": engine_name(volume)})
         return [confirmed(client, item) for item in listed]
@@ -257,7 +257,7 @@ async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> l
     Raises:
         WrongState: a running container uses it.
     """
-    found = await _users(engine, volume)
+    found = await containers_using(engine, volume)
     running = [item["Names"][0].lstrip("/") for item in found if item["State"] not in STOPPED]
     if running:
         raise WrongState(

@@ -351,3 +351,16 @@ def test_tasks_cannot_reserve_the_memory_of_the_system() -> None:
     assert explained.endswith("7 GiB of 7 GiB are free, and 1 GiB are reserved for the system")
     assert "lower its system reserve of 1 GiB" in remedy
     assert "system" not in run_filter("resources", task("t", memory_bytes=9 * GIB), on)[3]
+
+
+@pytest.mark.parametrize(
+    ("engine", "expected"),
+    [("docker 29.8.0", True), ("docker 29.10.1", True), ("docker 28.5.2+dfsg1", False)],
+)
+def test_a_umask_needs_an_engine_that_applies_it(engine: str, expected: bool) -> None:
+    waiting, on = task("t"), node("n")
+    waiting.spec.containers[0].host.umask = 0
+    on.description.engine = engine
+    _, passes, explanation, _ = run_filter("engine", waiting, on)
+    assert passes == expected
+    assert "29.8" in explanation

@@ -34,7 +34,8 @@ AFTER_MISMATCH_S = 2.0
 """The timeout once the test has failed, so that it reports the other mismatches soon."""
 NOT_COMPARED = {
     "Rejected, or only for Windows": "cpu_count cpu_percent credential_spec isolation models "
-    "provider umask",
+    "provider",
+    "Needs Docker Engine 29.8": "umask",
     "Needs hardware, or a feature of the kernel or the storage driver": "blkio_config "
     "cgroup_parent cpu_rt_period cpu_rt_runtime gpus mem_swappiness oom_kill_disable storage_opt",
     "Needs BuildKit, a registry or the default Docker socket": "build pull_refresh_after "

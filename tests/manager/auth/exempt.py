@@ -173,7 +173,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Applies only inside the container's own namespaces, or only limits the container.": {
         "ContainerSpec": "init read_only",
-        "HostOptions": "groups no_network realtime_period_us swappiness",
+        "HostOptions": "groups no_network realtime_period_us swappiness umask",
         "Ulimit": "soft",
         "DeviceRate": "path rate",
         "Mount": "target read_only no_copy tmpfs_mode tmpfs_options",

@@ -1,7 +1,9 @@
 """Host options such as sysctls and ulimits take effect on a real engine."""
 
 import pytest
+from docker.utils import version_lt
 
+from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, DnsOptions, HostOptions, TaskSpec, Ulimit
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_TMPFS, Mount
@@ -53,6 +55,17 @@ async def test_options_reach_the_process(runtime: DockerRuntime, node_id: str) -
     await run_to_exit(runtime, wanted)
     output = [line.decode() for line in await lines(runtime, wanted.id)]
     assert output == ["7", "100", "0 4711", "3072", "500", "1", "750", "1"]
+
+
+async def test_a_umask_is_applied_or_refused(runtime: DockerRuntime, node_id: str, engine) -> None:
+    host = HostOptions(umask=0o027)
+    wanted = task(node_id, ContainerSpec(image=IMAGE, command=["sh", "-c", "umask"], host=host))
+    if version_lt(engine.api_version, "1.56"):
+        with pytest.raises(TaskRefused, match="cannot set a umask"):
+            await run_to_exit(runtime, wanted)
+    else:
+        await run_to_exit(runtime, wanted)
+        assert await lines(runtime, wanted.id) == [b"0027"]
 
 
 @pytest.mark.parametrize("in_pod", [False, True], ids=["plain", "pod"])

@@ -16,8 +16,8 @@ from swarmpy.pb.specs_pb2 import ContainerSpec, SecretSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, PULL_POLICY_NEVER, FileReference, Mount
 from swarmpy.runtime.docker import containers
 from swarmpy.runtime.docker.config import TASK_LABEL
+from swarmpy.runtime.docker.default_limits import limited, needs_engine_defaults, raised_open_files
 from swarmpy.runtime.docker.images.records import PullRecord, PullRecords
-from swarmpy.runtime.docker.log_limits import limited, needs_engine_defaults
 from swarmpy.runtime.docker.storage import data_roots, is_only_pulled
 from swarmpy.runtime.task_files import memory_directory
 from tests.conformance.conftest import IMAGE
@@ -138,6 +138,15 @@ def test_the_first_data_root_holds_the_image_layers(engine):
     layers = "io.containerd.content.v1.content" if len(roots) == 2 else info["Driver"]
     assert (Path(roots[0]) / layers).is_dir()
     assert roots[-1] == info["DockerRootDir"]
+
+
+@pytest.mark.parametrize(
+    ("soft", "hard", "expected"),
+    [(1024, 524_288, 65_536), (1024, 4096, 4096), (4096, 4096, None), (1 << 20, 1 << 20, None)],
+)
+def test_the_limit_of_open_files_rises_within_the_hard_one_and_never_falls(soft, hard, expected):
+    ulimit = expected and {"Name": "nofile", "Soft": expected, "Hard": hard}
+    assert raised_open_files(soft, hard) == ulimit
 
 
 @pytest.mark.engine

@@ -3,8 +3,8 @@
 import shlex
 from collections.abc import Iterable
 
-from swarmpy.core.cluster.capabilities import has_capability
-from swarmpy.core.container.platforms import has_engine, platform_name
+from swarmpy.core.cluster.capabilities import UMASK, has_capability
+from swarmpy.core.container.platforms import has_engine, has_engine_before, platform_name
 from swarmpy.core.model.events import start_hint
 from swarmpy.core.model.node import (
     is_closed_for_reboot,
@@ -319,6 +319,33 @@ class Capabilities(Filter):
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         del requirements
         return f"upgrade {info.name}"
+
+
+class UmaskEngine(Filter):
+    """The node's engine can set the task's umask. An older one would ignore it."""
+
+    name = "engine"
+
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return UMASK in requirements.capabilities
+
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        del requirements
+        return not has_engine_before(info.node, (29, 8))
+
+    def describe(self, requirements: TaskRequirements) -> str:
+        del requirements
+        return "Docker Engine 29.8 or later for its umask"
+
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return f"needs {self.describe(requirements)}; it has {info.node.description.engine}"
+
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        del requirements
+        return (
+            f"upgrade the engine of {info.name}, or set the umask in the command: "
+            "sh -c 'umask 027 && exec PROGRAM'"
+        )
 
 
 class Snapshots(Filter):

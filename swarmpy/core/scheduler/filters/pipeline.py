@@ -14,6 +14,7 @@ from swarmpy.core.scheduler.filters.node import (
     Ready,
     Snapshots,
     Taints,
+    UmaskEngine,
 )
 from swarmpy.core.scheduler.filters.pod_security import PodSecurity
 from swarmpy.core.scheduler.filters.policies import NetworkPolicies
@@ -38,6 +39,7 @@ NODE_FILTERS: tuple[Filter, ...] = (
     ImagePlatforms(),
     Plugins(),
     Capabilities(),
+    UmaskEngine(),
     Snapshots(),
     PodSecurity(),
     NetworkPolicies(),

@@ -1,9 +1,10 @@
 """Reads a container's host-level keys: devices, namespaces, security, limits, DNS and logging."""
 
+import re
 from collections.abc import Iterable
 
 from swarmpy.core.container.devices import CDI_NAME, cdi_requests
-from swarmpy.core.findings.catalogue.manifest import PRIVILEGED
+from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO, PRIVILEGED
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.errors import InvalidManifest
@@ -137,6 +138,7 @@ NAMESPACES = {
     "userns_mode": ("host",),
     "cgroup": ("host", "private"),
 }
+UMASK_MAX = 0o777
 
 
 def read_host(service: Reader, context: Context) -> HostOptions:
@@ -169,6 +171,8 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         host.oom_score = service.integer("oom_score_adj", least=-1000)
     if service.has("mem_swappiness"):
         host.swappiness = service.integer("mem_swappiness")
+    if (umask := _umask(service)) is not None:
+        host.umask = umask
     if service.has("memswap_limit"):
         host.swap_bytes = read_limit_bytes(service, "memswap_limit", unlimited=-1)
     block_io = service.section("blkio_config")
@@ -178,6 +182,22 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         place, path = service.position_of("privileged"), service.path_of("privileged")
         service.problems.warn(place, path, "the container has root access to its node", PRIVILEGED)
     return host
+
+
+def _umask(service: Reader) -> int | None:
+    """Return the umask, if any. Also in a string, it is octal only with a leading 0 or 0o."""
+    value, text = service.value("umask"), service.text("umask")
+    if not isinstance(value, Scalar) or not text:
+        return None
+    octal = re.fullmatch(r"0[oO]?([0-7]{1,20})", text)
+    umask = int(octal[1], 8) if octal else as_integer(text)
+    if umask is None or not 0 <= umask <= UMASK_MAX:
+        service.error("umask", f"found {text!r}", "an octal mask such as 022")
+        return None
+    if re.fullmatch("[1-7][0-7]+", text):
+        what = f"{text} is decimal and means {umask:04o}, write 0{text} if you meant octal"
+        service.problems.warn(value.place, service.path_of("umask"), what, POSSIBLE_TYPO)
+    return umask
 
 
 def read_dns(service: Reader) -> DnsOptions:

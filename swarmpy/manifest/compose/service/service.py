@@ -27,7 +27,6 @@ REFUSED = {
     "credential_spec": "remove it: it is for Windows",
     "models": "run the model as a service, and pass its address in environment",
     "provider": "create the resource with the provider's own tool, and declare it as external",
-    "umask": "set it in the command: sh -c 'umask 027 && exec PROGRAM'",
 }
 IGNORED = {
     "mac_address": "a task's MAC address is derived from its IP address",

@@ -49,14 +49,28 @@ def pause_program(machine: str) -> bytes:
     return header + segment + code + data
 
 
-def image_tar(machine: str) -> bytes:
-    """Return a root file system for the engine to import. The bytes are reproducible."""
-    program = pause_program(machine)
+def program_tar(machine: str, name: str) -> bytes | None:
+    """Return an archive that has only the program, or None if there is none for this machine."""
+    if machine not in _MACHINES:
+        return None
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
-        entry = tarfile.TarInfo(PROGRAM)
-        entry.size, entry.mode = len(program), 0o755
-        tar.addfile(entry, io.BytesIO(program))
+        _add_program(tar, machine, name)
+    return out.getvalue()
+
+
+def _add_program(tar: tarfile.TarFile, machine: str, name: str) -> None:
+    program = pause_program(machine)
+    entry = tarfile.TarInfo(name)
+    entry.size, entry.mode = len(program), 0o755
+    tar.addfile(entry, io.BytesIO(program))
+
+
+def image_tar(machine: str) -> bytes:
+    """Return a root file system for the engine to import. The bytes are reproducible."""
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w") as tar:
+        _add_program(tar, machine, PROGRAM)
         for number in range(VOLUMES_MAX):
             volume = tarfile.TarInfo(f"{VOLUMES}/{number}")
             volume.type, volume.mode = tarfile.DIRTYPE, 0o1777
