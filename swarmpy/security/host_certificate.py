@@ -3,6 +3,7 @@
 import datetime as dt
 import hashlib
 from dataclasses import dataclass
+from ipaddress import IPv4Address
 from typing import Final
 
 from cryptography import x509
@@ -20,7 +21,7 @@ ACME_IDENTIFIER: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 @dataclass(frozen=True, slots=True)
 class HostCertificate:
     names: tuple[str, ...]
-    """The host names that it covers: exact, or a wildcard such as `*.example`."""
+    """The hosts that it covers: names, wildcards such as `*.example`, and addresses."""
     expires_at_s: float
 
     def covers(self, host: str) -> bool:
@@ -63,11 +64,17 @@ def read_host_certificate(chain_pem: bytes, key_pem: bytes, now_s: float) -> Hos
     return HostCertificate(_names(certificate), expires_at_s)
 
 
-def challenge_certificate(host: str, key_authorization: str) -> ServerCertificate:
+def challenge_certificate(host: str | IPv4Address, key_authorization: str) -> ServerCertificate:
     """Return the certificate for an ACME TLS-ALPN-01 challenge (RFC 8737, section 3).
 
-    Its key is not used for anything else.
+    Its key is not used for anything else. For an address, the CA asks for its reverse name
+    (RFC 8738, section 6).
     """
+    identifier: x509.GeneralName
+    if isinstance(host, IPv4Address):
+        identifier, server_name = x509.IPAddress(host), host.reverse_pointer
+    else:
+        identifier, server_name = x509.DNSName(host), host
     key = ec.generate_private_key(ec.SECP256R1())
     digest = hashlib.sha256(key_authorization.encode()).digest()
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "ACME challenge")])
@@ -80,7 +87,7 @@ def challenge_certificate(host: str, key_authorization: str) -> ServerCertificat
         .serial_number(x509.random_serial_number())
         .not_valid_before(start)
         .not_valid_after(start + dt.timedelta(days=36500))
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(host)]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([identifier]), critical=False)
         .add_extension(
             x509.UnrecognizedExtension(ACME_IDENTIFIER, b"\x04\x20" + digest), critical=True
         )
@@ -88,7 +95,7 @@ def challenge_certificate(host: str, key_authorization: str) -> ServerCertificat
     )
     return ServerCertificate(
         id=f"acme:{host}",
-        hosts=[host],
+        hosts=[server_name],
         chain_pem=certificate.public_bytes(serialization.Encoding.PEM),
         key_pem=pem_of_key(key),
         tls_alpn_token=key_authorization.partition(".")[0],
@@ -100,4 +107,5 @@ def _names(certificate: x509.Certificate) -> tuple[str, ...]:
         extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
         return ()
-    return tuple(extension.value.get_values_for_type(x509.DNSName))
+    addresses = extension.value.get_values_for_type(x509.IPAddress)
+    return (*extension.value.get_values_for_type(x509.DNSName), *map(str, addresses))

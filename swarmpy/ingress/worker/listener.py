@@ -173,7 +173,7 @@ class TlsHandshake(Connection):
                 plain.take_over(self)
                 plain.refuse(refusals.HTTP_ON_TLS_PORT)
                 return
-            context = self._certificates.context(data)
+            context = self._certificates.context(data, self._socket.getsockname()[0])
             if context is None:
                 self._router.refuse(refusals.NO_CERTIFICATE, self._forwarded.client)
                 self.close()

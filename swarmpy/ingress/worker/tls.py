@@ -5,6 +5,7 @@ so rotation needs no restart.
 """
 
 import contextlib
+import re
 import ssl
 import sys
 from collections.abc import Callable, Iterable
@@ -24,15 +25,17 @@ PROTOCOLS: Final = (HTTP2, HTTP1)
 CIPHERS: Final = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!SHA1:!AESCCM"
 """For TLS 1.2. Some distributions build Python with a default that has obsolete ciphers."""
 CLIENT_CONTEXTS_MAX: Final = 256
+_ADDRESS: Final = re.compile(r"\d+(\.\d+){3}")
 
 
 class Certificates:
-    """TLS contexts by host name, either exact or `*.parent`."""
+    """TLS contexts by host: a name, `*.parent` or an IP address."""
 
     def __init__(self) -> None:
         self._names: dict[str, ssl.SSLContext] = {}
         self._challenges: dict[str, ssl.SSLContext] = {}
         self._default: ssl.SSLContext | None = None
+        """For a client that sends no name, as a browser does for an IP address."""
 
     def update(self, certificates: Iterable[ServerCertificate]) -> dict[str, str]:
         """Replace the certificates. Return an error for each unusable one, keyed by its hosts."""
@@ -50,14 +53,15 @@ class Certificates:
             for host in certificate.hosts:
                 (challenges if is_challenge else names).setdefault(host.lower(), context)
             first = first or (None if is_challenge else context)
-        self._names, self._challenges, self._default = names, challenges, first
+        for_address = next((names[host] for host in names if _ADDRESS.fullmatch(host)), None)
+        self._names, self._challenges, self._default = names, challenges, for_address or first
         return errors
 
-    def context(self, hello: bytes) -> ssl.SSLContext | None:
+    def context(self, hello: bytes, local_address: str = "") -> ssl.SSLContext | None:
         """Return the initial context for a ClientHello, or None if there is no certificate."""
         if _CHALLENGE_OFFER in hello and self._challenges:
             return next(iter(self._challenges.values()))
-        return self._default
+        return self._names.get(local_address.removeprefix("::ffff:"), self._default)
 
     def _context(self, certificate: ServerCertificate, protocols: Iterable[str]) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

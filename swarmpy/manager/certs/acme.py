@@ -3,7 +3,8 @@
 The server validates control of the host with one of three challenges. With TLS-ALPN-01 (RFC 8737),
 it connects to port 443 and expects a certificate that only the account's owner can create. With
 HTTP-01 (RFC 8555, 8.3), it expects an equivalent token on port 80, and with DNS-01 (8.4) in a TXT
-record. The server may suggest when to renew (ARI, RFC 9773). Every function here blocks.
+record. The server may suggest when to renew (ARI, RFC 9773). A host can be an IP address
+(RFC 8738). Every function here blocks.
 """
 
 import base64
@@ -32,7 +33,7 @@ from josepy.jwa import ES256
 from josepy.jwk import JWK, JWKEC
 from josepy.util import ComparableECKey
 
-from swarmpy.core.routes.hosts.host_certificates import OrderFailed, directory_of
+from swarmpy.core.routes.hosts.host_certificates import OrderFailed, address_of, directory_of
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings
 from swarmpy.security.host_certificate import challenge_certificate
@@ -45,6 +46,8 @@ ORDER_TIMEOUT_S: Final = 90.0
 POLL_S: Final = 1.0
 THROTTLED: Final = (429, 503)
 """The HTTP statuses with which a server requests a delay."""
+ADDRESS_PROFILE: Final = "shortlived"
+"""Let's Encrypt certifies an IP address only with this profile, for about six days."""
 REMEDY: Final = (
     "point the host at this swarm and open port 443 or 80; the order is retried automatically"
 )
@@ -112,7 +115,9 @@ class _Network(ClientNetwork):
     def post(self, *args: Any, **kwargs: Any) -> Any:
         url, body, *others = args
         if self.replaces and isinstance(body, messages.NewOrder):
-            replacement = _Replacement(identifiers=body.identifiers, replaces=self.replaces)
+            replacement = _Replacement(
+                identifiers=body.identifiers, profile=body.profile, replaces=self.replaces
+            )
             try:
                 return super().post(url, replacement, *others, **kwargs)
             except errors.ConflictError, messages.Error:
@@ -150,7 +155,7 @@ class AcmeAccount:
             self._log_in(client)
             if replaces and _renewal_info_url(client):
                 net.replaces = certificate_id(replaces)
-            resource = client.new_order(make_csr(key_pem, [host]))
+            resource = _new_order(client, host, key_pem)
             proofs = []
             challenge, txt_value = None, ""
             for authorization in resource.authorizations:
@@ -163,7 +168,7 @@ class AcmeAccount:
                 elif isinstance(body.chall, HTTP01):
                     challenge = ServerCertificate(id=f"acme:{host}", hosts=[host], http_proof=text)
                 else:
-                    challenge = challenge_certificate(host, text)
+                    challenge = challenge_certificate(address_of(host) or host, text)
                 proofs.append((body, body.chall.response(self._key)))
             return Order(host, resource, tuple(proofs), challenge, txt_value)
 
@@ -233,6 +238,14 @@ class AcmeAccount:
                     "with --eab-key-id and --eab-hmac-key-file"
                 ) from error
             raise
+
+
+def _new_order(client: ClientV2, host: str, key_pem: bytes) -> messages.OrderResource:
+    if (address := address_of(host)) is None:
+        return client.new_order(make_csr(key_pem, [host]))
+    is_offered = ADDRESS_PROFILE in (client.directory.meta.profiles or ())
+    request = make_csr(key_pem, ipaddrs=[address])
+    return client.new_order(request, ADDRESS_PROFILE if is_offered else None)
 
 
 def _wait_for_validation(

@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import socket
+import subprocess
 import sys
 import threading
 from collections import Counter
@@ -25,7 +26,7 @@ from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 from tests.ingress.support.certificates import insecure_context
 from tests.ingress.support.environments import workers
 from tests.ingress.support.harness import read_all
-from tests.support.servers.pebble import is_installed, pebble
+from tests.support.servers.pebble import WITH_PROFILES, is_installed, issuing_root, pebble
 
 HTTP, HTTPS = 8000, 8443
 PUBLISHED = 8099
@@ -201,6 +202,23 @@ def test_an_acme_certificate_is_issued_soon_after_deployment(
     assert "Pebble" in issuer(routed, 1, PUBLIC_HOST)
     assert key not in routed.swarmpy(1, "cluster", "inspect").stdout
     assert all(key not in routed.log_tail(node, 100_000) for node in NODES)
+
+
+@pytest.mark.skipif(not (is_installed() and WITH_PROFILES.exists()), reason="needs .tools/pebble")
+def test_a_site_without_a_domain_gets_https(routed: LoopbackSwarm, tmp_path: Path) -> None:
+    ca_file, stack, address = tmp_path / "ca.pem", tmp_path / "stack.yaml", routed.address(2)
+    stack.write_text(PUBLIC.format(python=sys.executable).replace(PUBLIC_HOST, address))
+    with pebble(tmp_path, HTTPS, profiles={"shortlived": 160 * 3600}) as server:
+        ca_file.write_bytes(server.ca_certificates_pem)
+        args = ("ingress", "acme", "--directory", server.directory, "--ca-file", str(ca_file))
+        routed.swarmpy(1, *args)
+        routed.swarmpy(1, "stack", "deploy", "-c", str(stack), "address")
+        until(lambda: "Pebble" in issuer(routed, 2, address), 60, routed.log_tail(1))
+        ca_file.write_text(issuing_root(tmp_path, server))
+    url = f"https://{address}:{HTTPS}/"
+    subprocess.run(["curl", "-fsS", "--noproxy", "*", "--cacert", ca_file, url], check=True)
+    assert "Certificate" not in routed.swarmpy(1, "status", check=False).stdout
+    routed.swarmpy(1, "stack", "rm", "address")
 
 
 def issuer(swarm: LoopbackSwarm, node: int, host: str) -> str:

@@ -1,6 +1,8 @@
 """ACME certificates: issuance by a real server, renewal, and retries after failures."""
 
 import asyncio
+import socket
+import ssl
 import time
 from pathlib import Path
 
@@ -23,7 +25,7 @@ from tests.ingress.support.harness import run_worker
 from tests.manager.api.test_routes import deploy, shop
 from tests.manager.one_manager import AUTHORITY, leader_context
 from tests.manager.stopped_clock import StoppedClock
-from tests.support.servers.pebble import is_installed, pebble
+from tests.support.servers.pebble import WITH_PROFILES, is_installed, issuing_root, pebble
 
 pytestmark = pytest.mark.slow
 
@@ -126,3 +128,47 @@ def test_a_real_acme_server_issues_a_certificate_when_the_router_serves_the_chal
             account.finish(order, time.time())
     with pytest.raises(Unavailable):
         account.order(HOST, key_pem, by_http=by_http)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("by_http", [False, True], ids=["TLS-ALPN-01", "HTTP-01"])
+@pytest.mark.parametrize("has_profiles", [True, False], ids=["profiles", "no profiles"])
+@pytest.mark.skipif(not (is_installed() and WITH_PROFILES.exists()), reason="needs .tools/pebble")
+def test_an_address_gets_a_certificate_that_a_browser_is_served(
+    tmp_path: Path, by_http: bool, has_profiles: bool
+) -> None:
+    address, day_s = "127.0.0.1", 86400
+    key_pem = pem_of_key(ec.generate_private_key(ec.SECP256R1()))
+    account_key = pem_of_key(ec.generate_private_key(ec.SECP256R1()))
+    profiles = {f"long{number}": 90 * day_s for number in range(50)} | {"shortlived": 6 * day_s}
+    with (
+        run_worker(IngressTable()) as router,
+        pebble(
+            tmp_path,
+            router.tls_port,
+            http_port=router.port,
+            profiles=profiles if has_profiles else None,
+        ) as settings,
+    ):
+        account, served, chain_pem = AcmeAccount(settings, account_key), IngressTable(), b""
+        for _ in ("first order", "renewal"):
+            order = account.order(address, key_pem, by_http=by_http, replaces=chain_pem)
+            other = challenge_certificate(HOST, "token.print")
+            table = ingress_table([], [], [other, *filter(None, [order.challenge])])
+            router.router.config.update(diff_tables(served, table))
+            router.certificates.update(table.certificates)
+            served, chain_pem = table, account.finish(order, time.time())
+            issued = read_host_certificate(chain_pem, key_pem, time.time())
+            assert issued.names == (address,)
+            assert (issued.expires_at_s < time.time() + 7 * day_s) == has_profiles
+
+        chain, key = AUTHORITY.sign_host(HOST, ttl_s=day_s, now_s=time.time())
+        browser = ssl.create_default_context(cadata=issuing_root(tmp_path, settings))
+        browser.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        # The second case is a node behind NAT, whose own address has no certificate.
+        for first_host, own_host in (("192.0.2.1", address), (HOST, "192.0.2.1")):
+            first = ServerCertificate(hosts=[first_host], chain_pem=chain, key_pem=key)
+            own = ServerCertificate(hosts=[own_host], chain_pem=chain_pem, key_pem=key_pem)
+            router.certificates.update([first, own])
+            with socket.create_connection((address, router.tls_port)) as plain:
+                browser.wrap_socket(plain, server_hostname=address).close()

@@ -19,6 +19,8 @@ from swarmpy.pb.specs_pb2 import AcmeSettings
 from swarmpy.security.certificates import Authority
 
 TIMEOUT_S = 20.0
+WITH_PROFILES = Path(__file__).parents[3] / ".tools/pebble/usr/bin/pebble"
+"""A newer one than the system's."""
 
 
 def is_installed() -> bool:
@@ -34,11 +36,13 @@ def pebble(
     http_port: int = 1,
     external_accounts: dict[str, str] | None = None,
     resolver: str = "",
+    profiles: dict[str, int] | None = None,
 ) -> Iterator[AcmeSettings]:
     """Run Pebble and yield its ACME settings. It validates on these ports of `address`.
 
     With `external_accounts`, HMAC keys by key id, it requires external account binding.
     With `resolver`, an address and port, it asks that DNS server instead of a fake one.
+    With `profiles`, lifetimes in seconds by name, it picks one at random unless an order does.
     """
     api, admin, dns, dns_admin = free_ports(4)
     authority = Authority.create("pebble", time.time())
@@ -55,11 +59,14 @@ def pebble(
         "externalAccountBindingRequired": bool(external_accounts),
         "externalAccountMACKeys": external_accounts or {},
     }
+    if profiles:
+        config["profiles"] = {name: {"validityPeriod": life} for name, life in profiles.items()}
+    program = str(WITH_PROFILES) if profiles else "pebble"
     (directory / "pebble.json").write_text(json.dumps({"pebble": config}))
     servers = [
         ["pebble-challtestsrv", "-defaultIPv4", address, "-defaultIPv6", "", "-dns01", f":{dns}",
          "-http01", "", "-https01", "", "-tlsalpn01", "", "-management", f":{dns_admin}"],
-        ["pebble", "-config", str(directory / "pebble.json"),
+        [program, "-config", str(directory / "pebble.json"),
          "-dnsserver", resolver or f"127.0.0.1:{dns}"],
     ]  # fmt: skip
     environment = {**os.environ, "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0"}

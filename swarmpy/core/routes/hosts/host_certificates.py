@@ -2,6 +2,7 @@
 
 import zlib
 from collections.abc import Iterable
+from ipaddress import IPv4Address
 
 from swarmpy.errors import Unavailable
 from swarmpy.pb.objects_pb2 import Certificate, Route
@@ -22,6 +23,14 @@ class OrderFailed(Unavailable):
 
     retry_after_s: float | None = None
     """The delay that the server requested with Retry-After."""
+
+
+def address_of(host: str) -> IPv4Address | None:
+    """Return the address that a route's host is, or None if it is a name."""
+    try:
+        return IPv4Address(host)
+    except ValueError:
+        return None
 
 
 def hosts_to_certify(routes: Iterable[Route]) -> dict[str, bool]:
