@@ -213,3 +213,26 @@ async def test_a_check_names_a_damaged_snapshot_that_the_cache_still_has(
     file.write_bytes(file.read_bytes()[:-1])
     with pytest.raises(StorageCorrupt, match=f"snapshot {snapshot.id[:8]} .* cannot be read"):
         await engine.check(access)
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        "create repository failed: client.BucketExists: 400 Bad Request",
+        "unable to open config file: Stat: 400 Bad Request",
+        "The il-central-1 location constraint is incompatible for the region specific endpoint",
+        "The authorization header is malformed; the region 'ca-west-1' is wrong",
+    ],
+)
+@pytest.mark.parametrize(
+    ("location", "is_aws"),
+    [
+        ("s3:https://s3.il-central-1.amazonaws.com/backups", True),
+        ("s3:s3.amazonaws.com/backups", True),
+        ("s3:https://s3.example.com/backups", False),
+    ],
+)
+def test_a_region_that_restic_does_not_know_needs_a_newer_one(said, location, is_aws):
+    error = failure("open", RepositoryAccess(location=location), [f"Fatal: {said}"])
+    assert ("newer restic" in error.remedy) == is_aws
+    assert ("try again" in error.remedy) != is_aws

@@ -29,6 +29,13 @@ _UNREADABLE: Final = re.compile(
 )
 """What a listing prints in 0.14 and in later versions, and what a backup prints in all."""
 
+_AWS: Final = re.compile(r"s3:(\w+:)?/*[^/]+\.amazonaws\.com(\.cn)?[:/]")
+_OTHER_REGION: Final = re.compile(
+    "400 Bad Request|301 Moved|location constraint is incompatible|region .* is wrong"
+    "|using the specified endpoint"
+)
+"""restic sends the requests for an AWS region that it does not know to us-east-1."""
+
 _CAUSES: Final[Sequence[tuple[str, type[SwarmPyError], str, str]]] = (
     (
         "wrong password or no key found",
@@ -92,6 +99,12 @@ def failure(action: str, access: RepositoryAccess, lines: Sequence[str]) -> Swar
                 if re.search(pattern, said, re.IGNORECASE):
                     return kind(f"{start}: {cause} ({detail(line, access)})", remedy=remedy)
     last = next(iter(fatal or lines[-1:]), "it was killed")
+    if _AWS.match(access.location) and _OTHER_REGION.search(last):
+        return WrongState(
+            f"{start}: restic may not know the bucket's region ({detail(last, access)})",
+            remedy="if the location names the right region, install a newer restic from "
+            "https://restic.net on the managers and the volumes' nodes",
+        )
     return WrongState(
         f"{start}: restic failed ({detail(last, access)})",
         remedy="try again, and see swarmpy repository check",
