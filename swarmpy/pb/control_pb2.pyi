@@ -5541,18 +5541,22 @@ class RouteCertificate(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    IS_EXPIRING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """a host, or the name of a secret"""
     expires_at_ms: _builtins.int
+    is_expiring: _builtins.bool
+    """it expires soon, and no renewal is on schedule"""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         expires_at_ms: _builtins.int = ...,
+        is_expiring: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_at_ms", b"expires_at_ms", "is_expiring", b"is_expiring", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -29,7 +29,6 @@ RANKED_VOLUMES_MAX = 1000
 ROUTES_REFRESH_S = 5.0
 VOLUMES_REFRESH_S = 30.0
 """A backup becomes overdue without any change to its row."""
-EXPIRY_WARNING_MS = 14 * 86_400_000
 
 
 def _users(
@@ -187,7 +186,7 @@ async def routes(ctx: ViewContext) -> Json:
                 {
                     "name": item.name,
                     "expires_at_ms": item.expires_at_ms,
-                    "expiring": item.expires_at_ms - ctx.now_ms < EXPIRY_WARNING_MS,
+                    "expiring": item.is_expiring,
                 }
                 for item in (summary.certificates if summary else ())
             ],

@@ -20,7 +20,7 @@ from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.rbac import access_log_permissions
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.certificates import server_certificates
-from swarmpy.manager.health.certificates import certificate_states
+from swarmpy.manager.health.certificates import certificate_states, expiry_problems
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.route_policies import policy_problems
 from swarmpy.manager.queries.route_status import problems_of_route
@@ -120,7 +120,11 @@ class Routes:
                 )
         for state in certificate_states(view):
             for route_id in {user.id for user in state.routes} & found.keys():
-                found[route_id].certificates.add(name=state.name, expires_at_ms=state.expires_at_ms)
+                found[route_id].certificates.add(
+                    name=state.name,
+                    expires_at_ms=state.expires_at_ms,
+                    is_expiring=any(expiry_problems(state, self._ctx.now_ms)),
+                )
         return list(found.values())
 
 

@@ -217,7 +217,7 @@ def test_a_site_without_a_domain_gets_https(routed: LoopbackSwarm, tmp_path: Pat
         ca_file.write_text(issuing_root(tmp_path, server))
     url = f"https://{address}:{HTTPS}/"
     subprocess.run(["curl", "-fsS", "--noproxy", "*", "--cacert", ca_file, url], check=True)
-    assert "Certificate" not in routed.swarmpy(1, "status", check=False).stdout
+    assert "Certificate" not in routed.swarmpy(1, "status").stdout
     routed.swarmpy(1, "stack", "rm", "address")
 
 

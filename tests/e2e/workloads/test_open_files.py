@@ -1,6 +1,7 @@
 """On an engine whose containers inherit a soft limit of 1,024 open files, tasks get more."""
 
 import resource
+import sys
 
 import pytest
 
@@ -9,23 +10,34 @@ from tests.e2e.cluster import Cluster, until
 pytestmark = pytest.mark.hosts
 
 IMAGE = "swarmpy/hello:1"
+RUNTIME = """#!{python}
+import json, os, pathlib, sys
+if "--bundle" in sys.argv:
+    file = pathlib.Path(sys.argv[sys.argv.index("--bundle") + 1], "config.json")
+    config = json.loads(file.read_text())
+    inherited = {{"type": "RLIMIT_NOFILE", "soft": 1024, "hard": {hard}}}
+    config["process"].setdefault("rlimits", [inherited])
+    file.write_text(json.dumps(config))
+os.execvp("runc", ["runc", *sys.argv[1:]])
+"""
+"""Debian 12's runc passes its own raised limit on, so this one stands in for a current runc."""
 
 
 def test_a_task_gets_more_open_files_unless_its_service_or_the_engine_sets_them(make_hosts):
     [host] = make_hosts(1)
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    runtime = host.root / "runtime"
+    runtime.write_text(RUNTIME.format(python=sys.executable, hard=hard))
+    runtime.chmod(0o755)
 
     def restart_engine(*flags):
         host.stop_engine()
-        resource.setrlimit(resource.RLIMIT_NOFILE, (1024, hard))
-        try:
-            host.start_engine(120, flags=flags)
-        finally:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+        own = (f"--add-runtime=current={runtime}", "--default-runtime=current")
+        host.start_engine(120, flags=(*own, *flags))
 
     def limits_in(*container):
-        output = host.docker(*container, "sh", "-c", "ulimit -Sn; ulimit -Hn")
-        return [int(line) for line in output.split()]
+        output = host.docker(*container, "grep", "open files", "/proc/1/limits")
+        return [int(word) for word in output.split() if word.isdecimal()]
 
     def limits_of(name, *flags):
         cluster.swarmpy(host, "service", "create", "--name", name, *flags, IMAGE)

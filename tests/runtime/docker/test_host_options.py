@@ -1,9 +1,9 @@
 """Host options such as sysctls and ulimits take effect on a real engine."""
 
 import pytest
+from docker import APIClient
 from docker.utils import version_lt
 
-from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, DnsOptions, HostOptions, TaskSpec, Ulimit
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_TMPFS, Mount
@@ -57,14 +57,17 @@ async def test_options_reach_the_process(runtime: DockerRuntime, node_id: str) -
     assert output == ["7", "100", "0 4711", "3072", "500", "1", "750", "1"]
 
 
-async def test_a_umask_is_applied_or_refused(runtime: DockerRuntime, node_id: str, engine) -> None:
+async def test_a_umask_is_applied_or_refused(
+    runtime: DockerRuntime, node_id: str, docker_host: str
+) -> None:
     host = HostOptions(umask=0o027)
     wanted = task(node_id, ContainerSpec(image=IMAGE, command=["sh", "-c", "umask"], host=host))
-    if version_lt(engine.api_version, "1.56"):
-        with pytest.raises(TaskRefused, match="cannot set a umask"):
-            await run_to_exit(runtime, wanted)
+    with APIClient(docker_host) as engine:
+        is_older = version_lt(engine.api_version, "1.56")
+    result = await run_to_exit(runtime, wanted)
+    if is_older:
+        assert "cannot set a umask" in result
     else:
-        await run_to_exit(runtime, wanted)
         assert await lines(runtime, wanted.id) == [b"0027"]
 
 

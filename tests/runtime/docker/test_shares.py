@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from docker import APIClient
 from docker.errors import APIError
 
 from swarmpy.interfaces import Dependencies
@@ -39,14 +40,15 @@ class Share:
 
 
 @pytest.fixture
-async def share(docker_runtime, engine, node_id, tmp_path):
+async def share(docker_runtime, docker_host, node_id, tmp_path):
     (directory := tmp_path / "share").mkdir()
     (directory / "report").write_text("kept")
-    share = Share(docker_runtime(node_id), engine, node_id, directory)
-    yield share
-    await share.runtime.remove_all()
-    with suppress(APIError):
-        engine.remove_volume(share.name)
+    with APIClient(docker_host) as engine:
+        share = Share(docker_runtime(node_id), engine, node_id, directory)
+        yield share
+        await share.runtime.remove_all()
+        with suppress(APIError):
+            engine.remove_volume(share.name)
 
 
 async def test_a_new_task_waits_for_the_stopping_one_and_gets_the_new_options(share):
