@@ -23,9 +23,10 @@ task waits for it.
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.model.actions import Action, StartAt
 from swarmpy.core.model.slots import Slot, slots_of
-from swarmpy.core.model.task import has_node, is_being_stopped, is_live, occupies_slot
+from swarmpy.core.model.task import has_node, is_being_stopped, is_live, is_ready, occupies_slot
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_READY
 
@@ -66,8 +67,8 @@ def hold_for_predecessors(task: Task, others: Iterable[Task]) -> Task:
 
 
 DEFAULT_STOP_GRACE_S = 10.0
-STOP_MARGIN_S = 90.0
-"""How long to wait for a stopping task beyond its grace period. It covers two default drains."""
+STOP_MARGIN_S = 60.0
+"""How long to wait for a stopping task beyond its grace period. It covers the default drain."""
 
 
 def stop_deadline_ms(stopping: Iterable[Task], now_ms: int, drain_timeout_s: float = 0.0) -> int:
@@ -120,5 +121,6 @@ def _agent_can_report(task: Task, nodes: Mapping[str, Node]) -> bool:
 def _stop_s(task: Task, drain_timeout_s: float) -> float:
     graces = [container.stop_grace_s or DEFAULT_STOP_GRACE_S for container in task.spec.containers]
     drain_s = task.drain_s + max(task.drain_timeout_s, drain_timeout_s)
-    # A task that has served during its drain drains a second time.
-    return 2 * drain_s + max(graces, default=DEFAULT_STOP_GRACE_S)
+    if is_ready(task):  # it may serve during its drain, and then drains a second time
+        drain_s += max(drain_s, task.drain_s + DRAIN_TIMEOUT_S)
+    return drain_s + max(graces, default=DEFAULT_STOP_GRACE_S)
