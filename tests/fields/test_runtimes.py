@@ -131,7 +131,7 @@ def tree(root: Path) -> list[Any]:
 class RecordingEngine(Engine):
     """An engine that has every network and no image, and is its own client."""
 
-    api_version = "1.44"
+    api_version = "1.56"
 
     def __init__(self) -> None:
         super().__init__("unix:///nonexistent")
@@ -162,7 +162,8 @@ class RecordingEngine(Engine):
         return {"Id": name, "Config": {"User": "7", "Entrypoint": ["entrypoint"]}}
 
     def inspect_container(self, _name) -> dict[str, Any]:
-        return {"Config": {"Labels": {}}, "HostConfig": {"LogConfig": {"Type": "local"}}}
+        defaults = {"LogConfig": {"Type": "local"}, "Ulimits": [{"Name": "nofile"}]}
+        return {"Config": {"Labels": {}}, "HostConfig": defaults}
 
     def remove_container(self, name, **_options) -> None:
         raise NotFound(name)

@@ -74,4 +74,4 @@ def test_the_wait_is_limited_by_how_long_the_old_task_may_take_to_stop() -> None
     plain.status.state = slow.status.state = TASK_STATE_RUNNING  # these may drain twice
     assert stop_deadline_ms([plain], NOW_MS) == NOW_MS + 100_000
     assert stop_deadline_ms([plain, slow], NOW_MS) == NOW_MS + 200_000
-    assert stop_deadline_ms([plain], NOW_MS, drain_timeout_s=300) == NOW_MS + 700_000
+    assert stop_deadline_ms([plain], NOW_MS, drain_timeout_s=300) == NOW_MS + 670_000
