@@ -128,7 +128,8 @@ def _index(found: Any, *keys: Value) -> Any:
     """Return an item of nested maps and lists; "" for a missing key, and None beyond a list."""
     for key in keys:
         if isinstance(found, list):
-            found = found[key] if 0 <= require(key, int) < len(found) else None
+            position: int = require(key, int)
+            found = found[position] if 0 <= position < len(found) else None
         elif found is not None:
             found = require(found, dict).get(require(key, str), "")
     return found

@@ -49,7 +49,7 @@ def export_with_warnings(
 
 def _name_as_engines_do(service: dict[str, Any], engine_names: Mapping[str, str]) -> None:
     for container in _containers(service):
-        name = container.get("image")
+        name = container.get("image", "")
         if name in engine_names:
             container["image"] = engine_names[name]
             container.setdefault("x-swarmpy", {})["pushed_image"] = name
