@@ -98,6 +98,11 @@ export function usePlanning({ action, input, params, isEager }: Options): Planni
     setState({ input, plan: data, error: error ?? cause });
     return data;
   }
+  /** Withdraws the plan at once, so that it offers no button while the next one is made. */
+  function replace() {
+    setState({ plan: state.plan });
+    return load();
+  }
   async function perform() {
     const used = plan ?? (await load());
     if (!used || (!plan && used.risks.length)) return undefined;
@@ -126,7 +131,7 @@ export function usePlanning({ action, input, params, isEager }: Options): Planni
     lastPlan: state.plan,
     error: state.error,
     busy,
-    makePlan: () => alone(load),
+    makePlan: () => alone(replace),
     run: () => alone(perform),
   };
 }

@@ -139,7 +139,6 @@ RAW_FIELDS = {
         "core/model/service.py",
         "core/stack/forecast.py",  # its `stopped` are tasks
         "core/stack/retirement.py",
-        "dashboard/pages/editor.py",  # it shows a forecast
         "manager/deploy/deferred_removal.py",
         "manager/api/workloads/stop.py",
         "manager/deploy/rollback/removed_services.py",  # it writes a new retirement

@@ -212,13 +212,14 @@ function Outcome(props: {
   onDone: (result: Result) => void;
   onJump: (message: Message) => void;
 }) {
-  const { plan, lastPlan, error } = props.planning;
+  const { plan, lastPlan, error, busy } = props.planning;
   const element = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     if (lastPlan || error) element.current?.scrollIntoView({ block: "nearest" });
   }, [lastPlan, error]);
   // The errors stay while the user corrects them.
   const errors = lastPlan?.errors ?? [];
+  const hint = busy ? "Planning…" : NO_PLAN;
   const reason = (
     <input
       aria-label="Reason"
@@ -244,7 +245,7 @@ function Outcome(props: {
             {error && <ErrorNotice error={error} />}
             <Messages tone="bad" items={errors} onJump={props.onJump} />
             <Messages tone="warn" items={plan?.warnings ?? []} onJump={props.onJump} />
-            {!errors.length && <Empty>{plan ? NO_CHANGES : NO_PLAN}</Empty>}
+            {!errors.length && <Empty>{plan ? NO_CHANGES : hint}</Empty>}
           </div>
         )}
       </Card>
