@@ -42,6 +42,7 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json]:
 
     With `at`, the only batch has the lines around that time. With `since`, `until`, `find` or
     `stack`, the first batch is the result of a search, and new lines follow until the range ends.
+    A run that has ended is searched too, because its container may have been removed.
     Otherwise, the end of each current container's log is followed.
     """
     reader = await LogReader.open(ctx.client, ctx.params)
@@ -49,11 +50,13 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json]:
     if at_ms := ctx.params.number("at", 0):
         yield _page(ctx, await _page_around(reader, at_ms, ctx.now_ms))
         return
-    if since_ms or until_ms or reader.find or reader.stack:
+    task = ctx.state.tasks.get(ctx.params.text("target", ""))
+    is_past_run = ctx.params.flag("previous") or (task is not None and is_terminated(task))
+    if since_ms or until_ms or reader.find or reader.stack or is_past_run:
         started_ms = ctx.now_ms
         page = await reader.last_page(since_ms, until_ms, started_ms)
         yield _page(ctx, page)
-        if has_ended(until_ms, started_ms):
+        if is_past_run or has_ended(until_ms, started_ms):
             return
         overlap_ms = max(since_ms, page.earlier_ms, started_ms - OVERLAP_MS)
         responses = _lines_after(reader, page, overlap_ms, until_ms)
