@@ -31,8 +31,9 @@ from swarmpy.runtime.storage.volume_tree import HANDLE, descriptor_path
 
 log = structlog.get_logger()
 
-COMPARISON_S: Final = 5.0
-"""How long the comparison of one volume may delay a task."""
+COMPARISON_S: Final = 2.0
+"""How long the comparison of one volume may delay a task, whose predecessor may have stopped."""
+ENGINE_TIMEOUT_S: Final = 10.0
 NAMES_MAX: Final = 3
 REMEMBERED_MAX: Final = 1000
 _CHUNK_BYTES: Final = 1 << 16
@@ -102,7 +103,7 @@ class HiddenFiles:
                 params={"path": f"{path}/."},
                 headers={"Accept-Encoding": "identity"},
                 stream=True,
-                timeout=COMPARISON_S,
+                timeout=ENGINE_TIMEOUT_S,
             )
             cleanup.enter_context(response)
             if response.status_code == 404:
