@@ -342,6 +342,17 @@ async def test_a_rollback_keeps_a_rotation_from_before_its_release(team):
 
 
 @simulated()
+async def test_a_rollback_past_two_releases_returns_a_read_only_project_file(team):
+    text = 'services: {web: {image: "web:1", restart: always, volumes: ["./site:/site:ro"]}}'
+    for number in (1, 2, 3):
+        file(team, f"page {number}", "site")
+        await deploy(team, text.replace("web:1", f"web:{number}"))
+    await team.run(f"{ROLLBACK} --to 1")
+    [one] = containers(team, "web")
+    assert (one.image, team.view.secrets.get(one.secrets[0].id).spec.data) == ("web:1", b"page 1")
+
+
+@simulated()
 async def test_undoing_applied_variables_keeps_an_earlier_update(team):
     await team.run(f"{SET} KEY=first")
     await deploy(team)

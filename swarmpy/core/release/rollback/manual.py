@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 from swarmpy.core.findings.catalogue.values import OLD_VALUE_RETURNS, VALUES_KEPT
+from swarmpy.core.model.binds import PROJECT_FILE_LABEL
 from swarmpy.core.model.file_versions import (
     File,
     family_of,
@@ -108,8 +109,8 @@ class ManualRollback:
         return [
             found[one.name]
             for one in self.target_spec.secrets
-            if one.name in found.keys() - self._project_files
-            and not same_content(one, found[one.name])
+            if one.name in found and PROJECT_FILE_LABEL not in one.labels  # those are code
+            if not same_content(one, found[one.name])
         ]
 
     def _earlier_rotations(self, kind: str) -> Iterator[Any]:
@@ -123,8 +124,8 @@ class ManualRollback:
                 yield spec
 
     @cached_property
-    def _project_files(self) -> set[str]:
-        """The secrets that deliver the project's files, which are code."""
+    def _delivered_files(self) -> set[str]:
+        """The secrets whose files are written to a node's directory, and must stay as they were."""
         tasks = [one.task for one in workloads_of(self.target_spec).values()]
         declared = {one.name for x in tasks for one in secret_references(x, delivered=False)}
         return {one.name for task in tasks for one in secret_references(task)} - declared
@@ -139,7 +140,7 @@ class ManualRollback:
     def _replace(self, spec: StackSpec, replacements: Sequence[Replacement]) -> None:
         replace_values(spec, self.running_spec, replacements)
         for secret, original in zip(spec.secrets, self.target_spec.secrets, strict=True):
-            if secret.name in self._project_files:
+            if secret.name in self._delivered_files:
                 secret.CopyFrom(original)
 
     def _passwords(self) -> Iterator[Replacement]:
