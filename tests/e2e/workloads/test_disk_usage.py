@@ -120,7 +120,7 @@ def test_a_local_image_starts_again_after_a_rebuild(swarm, tmp_path):
     assert (deployed.returncode, deployed.stderr) == (0, "")
     build("second")
     old = container(swarm, "local_web")
-    docker("kill", old)
+    docker("rm", "--force", old)
 
     def is_replaced():
         return [one["status"]["container_id"] != old for one in swarm.tasks("local_web")] == [True]
