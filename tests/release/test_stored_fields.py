@@ -47,6 +47,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "RestoreStackRequest.base_revision": "its plans return none, so a client sends none",
     "TaskStatus.serves_while_draining": "it holds the traffic during the whole drain, as before",
     **{f"{name}.cut_requests": "it is only shown" for name in ("TaskStatus", "StackRevision")},
+    "Cause.CAUSE_HIDDEN_IMAGE_FILES": "it shows that warning's message",
     "Task.may_be_script": "it is only in assignments",
     "ServiceSpec.may_be_script": "it restarts the service after exit code 0, as it always has",
     "TaskStatus.changed_sources": "the node makes the task wait, and says why in its message",
