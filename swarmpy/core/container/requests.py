@@ -9,6 +9,9 @@ task's node therefore reads the statistics of the task's own sockets, which say 
     the task, just now, to a silent client         a response, or an event stream  a third of it
     the task, earlier                              an idle connection              no wait
 
+If one side is still sending after that third, and the other has been silent since the drain began,
+it is a transfer, and gets the whole timeout. An upload after `100 Continue` looks like that.
+
 The ingress parses HTTP, so it reports its requests and streams exactly (`TaskTraffic`).
 """
 
@@ -23,6 +26,8 @@ AMBIGUOUS_SHARE = 1 / 3
 """The share of the timeout for connections that may be streams, which never finish."""
 RECENT_S = 1.0
 """A pause of this length ends a response, or shows that a new connection brings no request."""
+TRANSFER_PAUSE_S = 2.0
+"""A pause of this length ends a transfer. A client with a rate limit sends about once a second."""
 UNKNOWN_PORT = 0
 """Stands for the requests of the routers of release 0.7, which report no ports."""
 
@@ -89,9 +94,10 @@ def open_requests(
         routed = (UNKNOWN_PORT,)
     stream_ports = set(traffic.stream_ports)
     own = [one for one in connections if one.client_port not in stream_ports]
+    certain = (x for x in own if _is_in_flight(x) or _is_transferring(x, elapsed_s, timeout_s))
     found = OpenRequests(
         routed,
-        frozenset(one.client_port for one in own if _is_in_flight(one)),
+        frozenset(one.client_port for one in certain),
         frozenset(one.client_port for one in own if _may_be_in_flight(one, elapsed_s, timeout_s)),
     )
     # A later request on the same connection is not an early one.
@@ -100,6 +106,20 @@ def open_requests(
 
 def _is_in_flight(connection: TcpConnection) -> bool:
     return bool(connection.unsent_bytes or (connection.segments_in and not connection.segments_out))
+
+
+def _is_transferring(connection: TcpConnection, elapsed_s: float, timeout_s: float) -> bool:
+    """Return whether data still flows one way, after the time for ambiguous connections."""
+    if elapsed_s < timeout_s * AMBIGUOUS_SHARE:
+        return False
+    is_upload = connection.received_ago_s < TRANSFER_PAUSE_S and connection.sent_ago_s > elapsed_s
+    is_sending = connection.sent_ago_s < TRANSFER_PAUSE_S
+    return is_upload or (is_sending and _has_early_request(connection, elapsed_s, timeout_s))
+
+
+def _has_early_request(connection: TcpConnection, elapsed_s: float, timeout_s: float) -> bool:
+    """Return whether the client last sent shortly before the drain. An older one has a stream."""
+    return elapsed_s < connection.received_ago_s < elapsed_s + timeout_s
 
 
 def _may_be_in_flight(connection: TcpConnection, elapsed_s: float, timeout_s: float) -> bool:
@@ -113,4 +133,4 @@ def _may_be_in_flight(connection: TcpConnection, elapsed_s: float, timeout_s: fl
         return is_unanswered and connection.acknowledged_ago_s == received_s < timeout_s
     if received_s < sent_s:
         return received_s < timeout_s
-    return sent_s < RECENT_S and elapsed_s < received_s < timeout_s
+    return sent_s < RECENT_S and _has_early_request(connection, elapsed_s, timeout_s)

@@ -56,9 +56,24 @@ def test_the_wait_depends_on_who_sent_data_last(first, expected_s):
     assert waited_s(first) == expected_s
 
 
-def test_a_response_that_is_still_being_produced_gets_a_third_of_the_timeout():
-    assert waited_s(connection((1, 7), 2, 0), keeps_sending=True) == 10
+def test_a_response_that_is_still_being_produced_gets_the_whole_timeout():
+    assert waited_s(connection((1, 7), 2, 0), keeps_sending=True) == 30
+    assert waited_s(connection((1, 7), 25, 0), keeps_sending=True) == 30
     assert waited_s(connection((1, 7), 600, 0), keeps_sending=True) == 0
+
+
+@pytest.mark.parametrize(
+    ("transfer", "count"),
+    [
+        (connection((900, 1), 0.8, 31), 1),  # an upload after 100 Continue
+        (connection((1, 900), 32, 0.9), 1),  # a response that is still being produced
+        (connection((9, 9), 0.1, 0.2), 0),  # a WebSocket's pong
+    ],
+)
+def test_a_transfer_is_awaited_to_the_end_and_counts_as_cut(transfer, count):
+    requests = open_requests(OpenRequests(), [transfer], TaskTraffic(), 29, 30)
+    step = drain_step(STOPPING, replace(UNROUTED, requests=requests), 29_000)
+    assert (requests.count, step is not None) == (count, bool(count))
 
 
 def test_a_stream_that_the_ingress_has_reported_is_not_awaited():

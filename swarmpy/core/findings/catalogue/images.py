@@ -40,7 +40,7 @@ MAJOR_VERSION_CHANGED = risk(
 HIDDEN_IMAGE_FILES = warning(
     "HiddenImageFiles",
     "{object}: {reason_text}",
-    "to run the image's files, remove that volume from the service and the Dockerfile, or have the "
-    "entrypoint update them, as with npm ci",
+    "to run the image's files, have the entrypoint update them, as with npm ci; or remove that "
+    "volume from the service and the Dockerfile, and accept the risk StartsEmpty",
     meaning="An anonymous volume still has the files of the image that first filled it.",
 )
