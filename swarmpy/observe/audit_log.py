@@ -99,7 +99,7 @@ class AuditLog:
 
 def _search(series: _Series, query: AuditQuery, limit: int) -> AuditEntries:
     # A text search rules out most lines at a fraction of the cost of parsing them.
-    texts = (query.user, query.source, query.verb, query.object)
+    texts = (query.user, query.source, query.verb, *query.object.split())
     needles = [json.dumps(text)[1:-1].encode() for text in texts if text]
     found, damaged = list[AuditEntry](), 0
     with closing(series.newest_first()) as lines:

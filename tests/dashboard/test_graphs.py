@@ -43,6 +43,6 @@ async def test_deployments_rollbacks_and_problems_are_marked():
             "rollback",
             "problem",
         ]
-        assert "Revision 2 by system:admin" in marks[1]["text"]
+        assert "Service revision 2 by system:admin" in marks[1]["text"]
         announced = {row.id: row.reason for row in swarm.store.view.events}
         assert [announced[mark["event"]] for mark in marks[1:3]] == ["ServiceUpdated"] * 2

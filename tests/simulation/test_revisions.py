@@ -5,6 +5,7 @@ from contextlib import aclosing
 import pytest
 
 from swarmpy.core.cluster.capabilities import RECORDED_REVISIONS
+from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.release.history import REVISIONS_KEPT
 from swarmpy.errors import RolledBack
 from swarmpy.manager import version_gate
@@ -410,6 +411,19 @@ async def test_an_update_during_a_bad_deployment_does_not_cancel_its_rollback(te
     assert team.images() == ["web:1", "worker:1"]
     assert "bad:2" not in await team.run("stack export shop")
     assert (await history(team))[1][1] == "failed"
+
+
+@simulated()
+async def test_an_automatic_rollback_makes_an_earlier_edit_the_newest_version_again(team):
+    let_tasks_fail(team, exit_after_s="0.1", exit_code="1")
+    await deploy(team)
+    await rotate(team, "config", "site", "edited")
+    for _ in range(2):
+        await deploy(team, SHOP.replace("web:1", "bad:2"), "--accept ValueLost", exit_code=4)
+        await team.sleep(30)
+        newest = newest_of(team.view.configs.by("family", "shop_site"))
+        assert (web(team)[3], newest.spec.data) == ("edited", b"edited")
+    assert "ValueLost" in await deploy(team, exit_code=6)
 
 
 @simulated()

@@ -247,13 +247,13 @@ def limit_of(query: AuditQuery) -> int:
 
 def matches(query: AuditQuery, entry: AuditEntry) -> bool:
     """Return whether an entry passes all filters of a query."""
-    request = (entry.verb, *entry.objects, *entry.details)
+    request = "\n".join((entry.verb, *entry.objects, *entry.details))
     return (
         query.since_ms <= entry.at_ms <= (query.until_ms or entry.at_ms)
         and (query.user in entry.user or query.user in entry.impersonated_user)
         and query.source in {"", entry.source}
         and query.verb in {"", entry.verb}
-        and any(query.object in text for text in request)
+        and all(word in request for word in query.object.split())
         and (not query.HasField("outcome") or query.outcome == entry.outcome)
     )
 

@@ -114,7 +114,7 @@ def _rollout_marks(state: SwarmState, service: Service, events: Sequence[Event])
         earlier.append(version)
         kind = "rollback" if has_returned else "deployment"
         author = f" by {revision.deployed_by}" if revision.deployed_by else ""
-        text = f"Revision {revision.number}{author}: {revision.reason}"
+        text = f"Service revision {revision.number}{author}: {revision.reason}"
         at_ms = revision.created_at_ms
         marks.append(_mark(at_ms, kind, text, announcements.get(at_ms, "")))
     first_ms = revisions[0].created_at_ms if revisions else math.inf

@@ -275,6 +275,9 @@ async def plan_rollback(client: Client, params: Params) -> Plan:
         planned = await client.rollback_stack(name, revision, dry_run=True, on_finding=found.append)
     plan = plan_of_deployment(planned, found, Consent(stack=name))
     plan.params["revision"] = revision
+    history = await client.stack_revisions(name)
+    if any(x.number == revision and x.outcome == REVISION_OUTCOME_FAILED for x in history):
+        plan.warnings.append(f"Revision {revision} failed when it was deployed.")
     if not plan.changes:
         plan.notes.append(f"The stack already matches revision {revision}.")
     return plan

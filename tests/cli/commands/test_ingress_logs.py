@@ -116,3 +116,9 @@ def test_top_sums_a_clients_requests_over_all_nodes(run, monkeypatch):
     monkeypatch.setattr(ingress_requests, "CLIENTS_INTERVAL_S", 0.01)
     [row] = json.loads(run("ingress", "top", "--clients", "--format", "json").stdout)
     assert (row["client"], row["requests_per_s"]) == ("192.0.2.1", 600)
+
+
+@pytest.mark.parametrize(("status", "is_sampled"), [("404", True), ("5xx", False)])
+def test_a_status_that_is_only_sampled_gets_a_note(run, swarm, status, is_sampled):
+    store(swarm, "m1", IngressRequest(at_ms=1, status=200))
+    assert ("one in 100" in run("ingress", "logs", "--status", status).stderr) == is_sampled

@@ -90,3 +90,4 @@ def test_the_details_say_what_was_done_and_a_query_finds_them(call, fields, deta
     for text in (entry.verb, *details):
         assert audit.matches(AuditQuery(object=text), entry)
     assert not audit.matches(AuditQuery(object="something else"), entry)
+    assert audit.matches(AuditQuery(object=" ".join((entry.verb, *entry.objects))), entry)

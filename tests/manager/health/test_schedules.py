@@ -94,8 +94,9 @@ def test_backups_continue_from_now_and_can_be_overdue_if_the_last_one_is_in_the_
     volume = backed_up(NOW + 48 * HOUR)
     volume.backup.CopyFrom(planned_status(volume, None, NOW))
     assert due_at_ms(volume.spec.backup, volume.backup) == NOW + HOUR
-    assert not list(volume_backup_problems(volume, NOW + HOUR))
-    assert [x.reason for x in volume_backup_problems(volume, NOW + 2 * HOUR)] == ["BackupOverdue"]
+    assert not list(volume_backup_problems(volume, NOW + HOUR, is_mounted=True))
+    late = volume_backup_problems(volume, NOW + 2 * HOUR, is_mounted=True)
+    assert [one.reason for one in late] == ["BackupOverdue"]
 
 
 def test_a_small_step_back_repeats_no_backup():

@@ -114,6 +114,8 @@ def logs(  # noqa: PLR0913  # one parameter per flag
         else:
             render.show(stored.requests, _REQUEST_COLUMNS, output, plain, truncate=False)
         _warn(stored, "the log has a rate limit for each route")
+        if not (follow or all(one.startswith("5") for one in statuses or ())):
+            render.note("the log has only one in 100 of the fast requests without a 5xx response")
         for page in pages:
             _show_each(page, output)
             _warn(page, "there are too many to follow")

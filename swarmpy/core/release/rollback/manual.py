@@ -76,6 +76,8 @@ class ManualRollback:
         replacements = [*self._variables, *self._passwords()]
         kept = replace_values(deepcopy(self.target_spec), spec, replacements)
         kept.update(one.name for one in self._kept_secrets)
+        configs = {one.name: one for one in self.target_spec.configs}
+        kept.update(x.name for x in spec.configs if not same_content(x, configs[x.name]))
         if names := sorted(kept - old):
             yield VALUES_KEPT(*names)
 

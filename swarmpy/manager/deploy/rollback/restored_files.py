@@ -52,5 +52,13 @@ def _restored_id(view: View, target: RollbackTarget, kind: str, name: str) -> st
     workloads |= {one.name: one.job for one in target.previous.cron_jobs}
     for user in sorted(workloads.keys() & set(restored)):
         if any(one.name == name for one in REFERENCES[kind](workloads[user].task)):
-            return file_ids(source_of(target.newest, user, target.revisions), kind).get(name, "")
+            source = source_of(target.newest, user, target.revisions)
+            rotation = _last_rotation(view, kind, name, source.created_at_ms, target.released_ms)
+            return rotation.id if rotation else file_ids(source, kind).get(name, "")
     return ""
+
+
+def _last_rotation(view: View, kind: str, name: str, since_ms: int, until_ms: int) -> File | None:
+    """Return the last version of a file that a command has written between two releases."""
+    rotated = (row for row in view.table(f"{kind}s").by("family", name) if row.is_rotated)
+    return newest_of(row for row in rotated if since_ms < row.created_at_ms <= until_ms)
