@@ -320,7 +320,7 @@ def prints(site, data):
 
 
 def backup_reasons(site):
-    problems = volume_backup_problems(site.volume, site.volume.updated_at_ms)
+    problems = volume_backup_problems(site.volume, site.volume.updated_at_ms, is_mounted=True)
     return [one.reason for one in (*problems, *backup_notes([site.volume]))]
 
 

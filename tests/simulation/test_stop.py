@@ -85,7 +85,7 @@ def test_backups_go_on_unless_they_need_a_container(policy):
             assert await saved_while(site, stopped=True) == (not policy)
         assert ("is not backed up until the start" in "".join(warnings)) == bool(policy)
         later_ms = site.volume.updated_at_ms + 86_400_000 * bool(policy)
-        assert not list(volume_backup_problems(site.volume, later_ms))
+        assert not list(volume_backup_problems(site.volume, later_ms, is_mounted=True))
         assert await saved_while(site, stopped=False)
 
     test_backups.simulate(scenario)
