@@ -87,7 +87,7 @@ UPDATE_STARTS_EMPTY = risk(
     "`name: {volume}`",
     code="StartsEmpty",
 )
-STOPS_FIRST_FOR_DATA = warning(
+STOPS_FIRST_FOR_DATA = note(
     "StopsFirstForData",
     "{object} stops first despite start-first, because its new task needs the "
     "anonymous volume at {path}; requests to it wait or fail meanwhile",
