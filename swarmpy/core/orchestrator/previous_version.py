@@ -58,16 +58,21 @@ def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
     return previous
 
 
-def version_to_start(service: Service, tasks: Sequence[Task]) -> tuple[Service, bool]:
+def version_to_start(
+    service: Service, tasks: Sequence[Task], *, awaits_successor: bool = False
+) -> tuple[Service, bool]:
     """Return the version whose tasks fill the service's empty slots, and whether any may start.
 
-    While the current version waits for its dependencies or its canary, or its update has
-    failed, that is the previous one. An earlier version of a migration is never run again.
+    While the current version waits for its dependencies, its canary or a service that takes over
+    its port, or its update has failed, that is the previous one. An earlier version of a migration
+    is never run again.
     """
     is_unproven = awaits_canary(service) or (is_stalled(service.rollout) and is_deployment(service))
     is_paused = service.rollout.state == ROLLOUT_STATE_PAUSED and not is_stalled(service.rollout)
     is_unproven |= is_paused and not rules_of(service.spec).is_docker
-    if is_unproven and any(is_serving(task) and not is_current(service, task) for task in tasks):
+    old = (task for task in tasks if is_serving(task) and not is_current(service, task))
+    is_untried = awaits_successor and not any(is_current(service, task) for task in tasks)
+    if (is_unproven and any(old)) or is_untried:
         return previous_version(service, tasks) or service, True
     is_halted = is_paused and rules_of(service.spec).reverts_failures
     is_empty = is_halted and not any(occupies_slot(x) and is_current(service, x) for x in tasks)

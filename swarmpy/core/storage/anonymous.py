@@ -236,6 +236,11 @@ def is_awaited(row: Volume) -> bool:
     return has_files(row) or has_backup
 
 
+def may_stay_behind(row: Volume) -> bool:
+    """Return whether a row is an anonymous volume without which its tasks can fail over."""
+    return data_kind(row).is_anonymous and not is_awaited(row)
+
+
 def needs_stop_first(task: Task, find: VolumeLookup) -> bool:
     """Return whether a task has an anonymous volume that its successor must get.
 

@@ -8,7 +8,8 @@ from swarmpy.core.findings.catalogue import protection, storage
 from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name
-from swarmpy.core.model.service import is_job
+from swarmpy.core.model.pod import mount_path
+from swarmpy.core.model.service import is_job, rules_of
 from swarmpy.core.model.standby import (
     failover_after_s,
     fails_over_automatically,
@@ -61,6 +62,7 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Volume,
 )
+from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.storage_pb2 import ComposeVolume
 
 
@@ -306,6 +308,19 @@ def unrecorded_path_notes(services: Iterable[Service], find: VolumeLookup) -> It
                 yield storage.PATH_NOT_BOUND(service.spec.name, path=data.path, reason_text=reason)
 
 
+def _declared_anonymous(users: Iterable[Service]) -> Iterator[Volume]:
+    """Yield a row for each anonymous volume in the file for which a single replica would wait."""
+    for user in users:
+        if concurrency(user) != 1 or rules_of(user.spec).is_kubernetes:
+            continue
+        for data in data_of(user.spec.task):
+            if data.is_written and not data.key:
+                path = mount_path(data.mount.target)
+                row = Volume(spec=VolumeSpec(name=f"{user.spec.name}:{path}"))
+                row.anonymous.target = path
+                yield row
+
+
 def policy_notes(
     volume: Volume,
     nodes: Collection[Node],
@@ -333,7 +348,8 @@ def policy_notes(
         yield protection.STANDBY_NEEDS_NODE(spec.name)
     elif all(node.id in (*volume.node_ids, *volume.candidate_node_ids) for node in nodes):
         yield protection.STANDBY_NAME_TAKEN(spec.name, engine_name=engine_name(volume))
-    elif problem := failover_obstacle(group):  # a host path is also among the rules
+    # A host path is also among the rules.
+    elif problem := failover_obstacle((*group, *_declared_anonymous(users))):
         yield protection.FAILOVER_NEEDS_OTHER_DATA(
             spec.name, reason_text=problem.error, remedy_text=problem.remedy
         )

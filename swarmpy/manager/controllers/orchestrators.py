@@ -64,7 +64,7 @@ from swarmpy.manager.queries.selectors import node_wait_of, scheduling_context
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import volumes_of
-from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.ids import IdSource
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -78,7 +78,7 @@ class BareController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        service, may_start = version_to_start(service, tasks)
+        service, may_start = _version_to_start(view, service, tasks)
         return reconcile_bare(service, tasks, nodes_of(view, tasks), now_ms, may_start=may_start)
 
 
@@ -106,7 +106,7 @@ class GlobalController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        service, may_start = version_to_start(service, tasks)
+        service, may_start = _version_to_start(view, service, tasks)
         return reconcile_global_mode(
             service, tasks, view.nodes.by_id(), now_ms, may_start=may_start
         )
@@ -216,7 +216,7 @@ class ReplicatedController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        service, may_start = version_to_start(service, tasks)
+        service, may_start = _version_to_start(view, service, tasks)
         return reconcile_replicated(
             service,
             tasks,
@@ -235,7 +235,7 @@ class StatefulController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        service, may_start = version_to_start(service, tasks)
+        service, may_start = _version_to_start(view, service, tasks)
         nodes = nodes_of(view, tasks)
         return reconcile_stateful(
             service,
@@ -341,6 +341,10 @@ def _check_fit(view: View, update: Update, due: Sequence[Replacement]) -> Fit:
         volume_finder(view),
     )
     return check_fit(update, due, capacity)
+
+
+def _version_to_start(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Service, bool]:
+    return version_to_start(service, tasks, awaits_successor=awaits_successor(view, service))
 
 
 def _canary_obstacle(view: View, service: Service) -> str:

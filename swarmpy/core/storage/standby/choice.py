@@ -10,7 +10,8 @@ from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import lost_node_hint, start_hint
 from swarmpy.core.model.node import has_lost_engine, is_down, is_drained, is_ready, reboot_phase
 from swarmpy.core.model.standby import interval_s
-from swarmpy.core.model.volumes import data_kind, describe
+from swarmpy.core.model.volumes import describe, is_derived
+from swarmpy.core.storage.anonymous import may_stay_behind, path_of
 from swarmpy.core.storage.standby.leftovers import is_former_source
 from swarmpy.core.storage.standby.status import (
     NO_PROBLEM,
@@ -135,10 +136,11 @@ def _source_problem(volumes: Sequence[Volume], state: ClusterState) -> Problem |
 def failover_obstacle(group: Iterable[Volume]) -> Problem | None:
     """Return which other data of a volume's tasks would keep them on a lost node."""
     for volume in group:
-        if not (volume.spec.HasField("standby") or data_kind(volume).is_anonymous):
+        if not (volume.spec.HasField("standby") or may_stay_behind(volume)):
             fix = f"add x-swarmpy.standby to volume {volume.spec.name}"
-            if data_kind(volume).is_host_path:
-                fix = f"keep {volume.host_path.path} in a named volume with a standby"
+            if is_derived(volume):
+                path = volume.host_path.path or path_of(volume.anonymous.target)
+                fix = f"keep {path} in a named volume with a standby"
             return Problem(
                 f"it cannot fail over: its tasks also use {describe(volume)}, which has no standby "
                 "copy",

@@ -16,7 +16,8 @@ from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import down_node_hint, node_name, removed_node_hint, start_hint
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import has_standby_on, is_fenced
-from swarmpy.core.model.volumes import data_kind, describe, is_before_switch
+from swarmpy.core.model.volumes import describe, is_before_switch
+from swarmpy.core.storage.anonymous import may_stay_behind
 from swarmpy.core.storage.volumes import move as moves
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.storage.volumes.move_plan import (
@@ -80,14 +81,15 @@ def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
     """Return the failover that does without the source. Raises as `begin_failover`."""
     standby, group = _standby_node(volume, state), GroupPlacement(volume, state)
     name, where = volume.spec.name, state.name_of(standby.id)
-    volumes = tuple(row for row in group.volumes if not data_kind(row).is_anonymous)
+    volumes = tuple(row for row in group.volumes if not may_stay_behind(row))
     for row in volumes:
         if row.id != volume.id and not has_standby_on(row, standby.id):
             raise WrongState(
                 f"volume {name!r} cannot fail over without its source: its tasks also need "
                 f"{describe(row)}, which has no standby copy on {where}",
-                remedy="give that volume a standby too; if its node is lost, remove the mount, or "
-                f"lose its data and start empty: swarmpy volume rm --force {row.spec.name}",
+                remedy="keep that data in a volume with a standby; if its node is lost, remove the "
+                "mount, or lose its data and start empty: "
+                f"swarmpy volume rm --force {row.spec.name}",
             )
         if not row.standby.snapshot.id:
             raise WrongState(
