@@ -339,7 +339,9 @@ def _previous_version_down(
                     not_failed_yet=_has_not_failed_yet(history, period, flawed),
                     paused_traffic=_has_paused_traffic(history, period, flawed),
                     repeated_while_down=_is_repeated_while_down(history, period, last),
-                    second_flaw_on_data=has_second_flaw_on_data([period, last]),
+                    second_flaw_on_data=has_second_flaw_on_data(
+                        _while_flawed(history, last, flawed)
+                    ),
                 ),
                 Excuse(
                     tuple(f"{STACK}_{x.name}" for x in (service, removed.get(entry, service))),
