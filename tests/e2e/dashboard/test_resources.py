@@ -48,7 +48,7 @@ services:
         echo "started as $$(hostname)"
         while true; do
           [ -e /tmp/say ] && cat /tmp/say && rm /tmp/say
-          [ -e /tmp/crash ] && exit 7
+          [ -e /tmp/crash ] && rm /tmp/crash && exit 7
           sleep 0.2
         done
   report:
