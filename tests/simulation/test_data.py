@@ -916,3 +916,21 @@ async def test_a_cron_run_waits_while_the_node_of_its_volume_accepts_no_new_task
     await scene.call("UpdateNode", request)
     assert [one.node_id for one in scene.view.tasks if is_live(one)] == [node, node]
     await scene.call("RemoveCronJob", api.RemoveCronJobRequest(cron_job="s_report"), 30)
+
+
+@simulated
+async def test_start_first_keeps_one_replica_on_each_node(scene):
+    def web(version):
+        spec = service_spec("s_web", replicas=3, task=task_spec(f"demo:{version}"))
+        spec.update.order = t.UPDATE_ORDER_START_FIRST
+        return spec
+
+    def places():
+        return {task.slot: task.node_id for task in scene.tasks("web")}
+
+    await scene.apply(crowd("w1"), web(1))
+    before = places()
+    await scene.apply(crowd("w1"), web(2), wait_s=40)
+    assert {task.spec_version for task in scene.tasks("web")} == {2}
+    assert places() == before
+    assert len(set(before.values())) == 3

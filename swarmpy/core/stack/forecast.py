@@ -34,7 +34,7 @@ from swarmpy.core.stack.port_forecast import PortState, loopback_notes, with_por
 from swarmpy.core.stack.retirement import stays_during_rollout
 from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
 from swarmpy.core.update.image_pull import as_stopping
-from swarmpy.core.update.strategies import keep_host_ports, starts_first
+from swarmpy.core.update.strategies import keep_host_ports, keep_spread, starts_first
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, TaskStatus, Volume
@@ -113,7 +113,9 @@ def _place_first_replacements(changes: Iterable[_Change], cluster: ClusterSnapsh
     stopping = {old.id for change, old, _ in first if not change.starts_first}
     tasks = [as_stopping(task) if task.id in stopping else task for task in cluster.tasks]
     infos = build_node_infos(cluster.nodes, tasks, cluster.now_ms)
-    probes = [deepcopy(new) for _, _, new in first if not new.predecessor_node_id]
+    probes = [
+        deepcopy(new) for one, _, new in first if one.starts_first or not new.predecessor_node_id
+    ]
     placements = _placements(probes, tasks, infos, cluster)
     node_ids = {one.task_id: one.node_id for one in placements if isinstance(one, AssignTask)}
     for _, old, new in first:
@@ -212,7 +214,10 @@ class _Change:
                 continue
             near_data_of(task, old)
             if has_node(old) and is_live(old) and not follows_kubernetes_rules(task.spec):
-                keep_host_ports(task, () if surges else [old])
+                if surges:
+                    keep_spread(task, old, existing)
+                else:
+                    keep_host_ports(task, [old])
                 first = first or (old, task)
         return cls(name, stopped, created, first, surges)
 

@@ -66,11 +66,11 @@ def plan_volumes(
         # With `other_options`, the preview allows only those that the engine's volume has.
         if not (_is_first_binding(volume, spec) or volume.other_options):
             reject_immutable_change(volume.spec, spec)
-        if volume.spec == spec and not (is_orphaned or volume.implicit):
-            actions[spec.name] = "unchanged"
-        else:
+        is_changed = volume.spec != spec or volume.implicit
+        if is_changed or is_orphaned:
             update.append((volume.id, spec))
-            actions[spec.name] = "updated"
+        # Creating the namespace adopts its volumes too, so a plan cannot tell who will do that.
+        actions[spec.name] = "updated" if is_changed else "unchanged"
     return VolumePlan(tuple(create), tuple(update), actions, by_name.get)
 
 

@@ -85,6 +85,8 @@ def starts_first(config: UpdateConfig, size: int) -> bool:
 def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:
     """Create the new task. The old one keeps running until the new one is stable."""
     new = new_task(update.service, slot=slot.number, node_id=slot.node_id)
+    holders = (task for entry in update.progress.slots for task in entry.slot.holders)
+    keep_spread(new, slot.tasks[-1], holders)
     return (CreateTask(hold_for_predecessors(near_data_of(new, slot.tasks[-1]), slot.tasks)),)
 
 
@@ -108,6 +110,17 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
         *stops,
         CreateTask(hold_for_predecessors(near_data_of(new, slot.tasks[-1]), slot.tasks)),
     )
+
+
+def keep_spread(task: Task, old: Task, service_tasks: Iterable[Task]) -> None:
+    """Make a task that starts beside its predecessor prefer that one's node, if it is alone there.
+
+    The scheduler counts the predecessor, so it would otherwise put two replicas on another node.
+    """
+    if not (task.slot and is_serving(old)) or follows_kubernetes_rules(task.spec):
+        return
+    if all(one.slot == old.slot for one in service_tasks if one.node_id == old.node_id):
+        task.predecessor_node_id = old.node_id
 
 
 def keep_host_ports(task: Task, stopping: Iterable[Task]) -> None:

@@ -202,6 +202,7 @@ def test_an_acme_certificate_is_issued_soon_after_deployment(
     assert "Pebble" in issuer(routed, 1, PUBLIC_HOST)
     assert key not in routed.swarmpy(1, "cluster", "inspect").stdout
     assert all(key not in routed.log_tail(node, 100_000) for node in NODES)
+    routed.swarmpy(1, "stack", "rm", "public")
 
 
 @pytest.mark.skipif(not (is_installed() and WITH_PROFILES.exists()), reason="needs .tools/pebble")

@@ -22,11 +22,11 @@ volumes: {runs: {}}
 - {in: always, run: "wc -l </runs/always", prints: "3"}
 - {in: after, run: "wc -l </runs/once", prints: "1"}
 - {in: watcher, run: "sleep 5; for n in never limited succeeds; do wc -l </runs/$n; done", prints: 1 3 2}
-- {in: watcher, run: "[ $(wc -l </runs/migrate) = 1 ] && echo once || echo again", prints: once, swarm: again, warning: 'set restart: "no"'}
+- {in: watcher, run: "[ $(wc -l </runs/migrate) = 1 ] && echo once || echo again", prints: once}
 - {in: search, run: echo runs, prints: runs}
 - {in: layer, run: "touch /tmp/own; ls /tmp/own", prints: /tmp/own}
 - {in: layer, run: "killall httpd; sleep 5"}
-- {in: layer, run: "ls /tmp/own || echo lost", prints: /tmp/own, swarm: lost, warning: a crash or an update creates a new container}
+- {in: layer, run: "ls /tmp/own || echo lost", prints: /tmp/own}
 - {in: watcher, run: "[ $(wc -l </runs/unhealthy) = 1 ] && echo kept || echo replaced", prints: kept}
 - up: {}
 - {in: watcher, run: "sleep 3; wc -l </runs/once", prints: "2", swarm: "1", warning: does not run it again}
