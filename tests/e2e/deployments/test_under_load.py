@@ -64,6 +64,7 @@ def test_a_failing_migration_changes_nothing_and_a_corrected_one_proceeds(shop):
 
 @pytest.mark.parametrize("services", [("web",), ("migrate", "web", "worker")], ids=["one", "all"])
 def test_a_missing_image_leaves_the_old_version_serving(shop, services):
+    until(lambda: len(shop.containers("web")) == 1, TIMEOUT_S, "the last update's old task is gone")
     before = shop.containers(*services)
     with shop.under_load() as load:
         result = shop.deploy(**{name: {"image": MISSING_IMAGE} for name in services})
